@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use highwater_proto::{Reason, TopicId, v1};
-use v1::admin_service_client::AdminServiceClient;
 
-use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::{Cluster, Repeat};
+use crate::rpc::Route;
 use crate::{Error, Isolation};
 
 /// Manages topics, consumer groups and brokers. Made by [`Client::admin`](crate::Client::admin).
@@ -71,26 +72,6 @@ impl std::fmt::Debug for Admin {
     }
 }
 
-/// Makes one unary request: the method of the client, the request, and whether repeating is safe.
-macro_rules! ask {
-    ($self:ident, $client:ident . $method:ident, $request:expr, $repeat:expr) => {{
-        let message = $request;
-        $self
-            .cluster
-            .ask($repeat, |channel| {
-                let request = $self.cluster.request(message.clone());
-                async move {
-                    let mut client =
-                        $client::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-                    client.$method(request).await
-                }
-            })
-            .await
-    }};
-}
-#[cfg(feature = "schemas")]
-pub(crate) use ask;
-
 mod access;
 mod broker_config;
 mod clock;
@@ -129,7 +110,6 @@ pub use group::{
     GroupState, GroupSummary, MemberDescription, MemberState,
 };
 pub use health::{BrokerReport, ClusterHealth, GROUPS_TOPIC};
-use leadership::prevailing_view;
 pub use moves::Moves;
 pub use queue::{GroupConfig, QueueDescription, QueueObstacle, QueueState};
 pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
@@ -182,22 +162,22 @@ impl Admin {
     /// # Errors
     /// `TOPIC_ALREADY_EXISTS`, `INVALID_TOPIC`, `INVALID_PARTITIONS`, `INVALID_REPLICATION_FACTOR`,
     /// `INVALID_CONFIG`.
-    pub async fn create_topic(&self, topic: NewTopic) -> Result<CreatedTopic, Error> {
-        let (name, is_made) = (topic.request.name.clone(), !topic.request.validate_only);
-        let created = ask!(
-            self,
-            AdminServiceClient.create_topic,
-            topic.request,
-            Repeat::Unsafe
-        )?;
-        let id = TopicId::from_slice(&created.topic_id);
-        if is_made {
-            self.cluster.take_up_new_topic(&name, id).await;
-        }
-        Ok(CreatedTopic {
-            id,
-            partitions: created.partitions,
-            replication_factor: created.replication_factor,
+    pub fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<CreatedTopic, Error>> {
+        Box::pin(async move {
+            let (name, is_made) = (topic.request.name.clone(), !topic.request.validate_only);
+            let created = self
+                .cluster
+                .call(Route::Any(Repeat::Unsafe), &topic.request)
+                .await?;
+            let id = TopicId::from_slice(&created.topic_id);
+            if is_made {
+                self.cluster.take_up_new_topic(&name, id).await;
+            }
+            Ok(CreatedTopic {
+                id,
+                partitions: created.partitions,
+                replication_factor: created.replication_factor,
+            })
         })
     }
 
@@ -206,22 +186,24 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::create_topic`], without `TOPIC_ALREADY_EXISTS`.
-    pub async fn ensure_topic(&self, topic: NewTopic) -> Result<bool, Error> {
-        let name = topic.request.name.clone();
-        match self.create_topic(topic).await {
-            Ok(_) => Ok(true),
-            // A user may be allowed to use a topic without being allowed to create it.
-            Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
-                let existing = self.linearizable_metadata(&[name]).await?.topics;
-                if existing.is_empty() {
-                    Err(error)
-                } else {
-                    Ok(false)
+    pub fn ensure_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool, Error>> {
+        Box::pin(async move {
+            let name = topic.request.name.clone();
+            match self.create_topic(topic).await {
+                Ok(_) => Ok(true),
+                // A user may be allowed to use a topic without being allowed to create it.
+                Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
+                    let existing = self.linearizable_metadata(&[name]).await?.topics;
+                    if existing.is_empty() {
+                        Err(error)
+                    } else {
+                        Ok(false)
+                    }
                 }
+                Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
+                Err(error) => Err(error),
             }
-            Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
-            Err(error) => Err(error),
-        }
+        })
     }
 
     /// Changes the configs of a topic.
@@ -237,7 +219,10 @@ impl Admin {
             override_owner: self.override_owner,
             ..v1::AlterTopicRequest::default()
         };
-        ask!(self, AdminServiceClient.alter_topic, request, Repeat::Safe).map(drop)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
+        Ok(())
     }
 
     /// Deletes a topic and its records. If an id is given, only a topic with that id is deleted,
@@ -264,12 +249,10 @@ impl Admin {
             topic_id: id_bytes(id),
             override_owner: self.override_owner,
         };
-        let deleted = ask!(
-            self,
-            AdminServiceClient.delete_topic,
-            request,
-            Repeat::Unsafe
-        )?;
+        let deleted = self
+            .cluster
+            .call(Route::Any(Repeat::Unsafe), &request)
+            .await?;
         let id = TopicId::from_slice(&deleted.topic_id);
         self.cluster.forget_topic(name, id);
         Ok(deleted.backup.map(Into::into))
@@ -287,13 +270,10 @@ impl Admin {
             override_owner: self.override_owner,
             ..v1::AddPartitionsRequest::default()
         };
-        ask!(
-            self,
-            AdminServiceClient.add_partitions,
-            request,
-            Repeat::Unsafe
-        )
-        .map(drop)
+        self.cluster
+            .call(Route::Any(Repeat::Unsafe), &request)
+            .await?;
+        Ok(())
     }
 
     /// Checks whether [`Admin::add_partitions`] would succeed, and adds no partitions.
@@ -308,13 +288,10 @@ impl Admin {
             override_owner: self.override_owner,
             ..v1::AddPartitionsRequest::default()
         };
-        ask!(
-            self,
-            AdminServiceClient.add_partitions,
-            request,
-            Repeat::Safe
-        )
-        .map(drop)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
+        Ok(())
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use highwater_proto::{Offset, v1};
 use v1::groups_service_client::GroupsServiceClient;
 
 use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
 use crate::line::Line;
+use crate::rpc::Route;
 use crate::{Admin, Error};
 
 pub(crate) fn client(channel: Line) -> GroupsServiceClient<Line> {
@@ -28,25 +30,6 @@ pub(crate) fn of_partition(
         source: error.into(),
     })
 }
-
-/// Makes one request to the coordinator of a group.
-macro_rules! ask_coordinator {
-    ($self:ident, $group:expr, $method:ident, $request:expr, $repeat:expr) => {{
-        let message = $request;
-        let cluster = &$self.cluster;
-        let time = cluster.settings.request_timeout;
-        cluster
-            .ask_coordinator($group, $repeat, time, |channel| {
-                let request = cluster.request(message.clone());
-                async move {
-                    let answer = client(channel).$method(request).await;
-                    Ok(answer?.into_inner())
-                }
-            })
-            .await
-    }};
-}
-pub(crate) use ask_coordinator;
 
 impl Admin {
     /// Sets committed offsets (topic, partition, offset) of a group without members. Members that
@@ -72,23 +55,25 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::set_group_offsets`].
-    pub async fn set_group_commits(
-        &self,
-        group: &str,
-        offsets: &[crate::OffsetCommit],
-    ) -> Result<(), Error> {
-        let to_commit = |commit: &crate::OffsetCommit| v1::OffsetToCommit {
-            partition: Some(named(&commit.partition.topic, commit.partition.partition)),
-            offset: commit.offset.0,
-            metadata: commit.metadata.clone(),
-            ..Default::default()
-        };
-        let request = v1::CommitOffsetsRequest {
-            group_id: group.to_owned(),
-            offsets: offsets.iter().map(to_commit).collect(),
-            ..Default::default()
-        };
-        self.cluster.commit_offsets(request).await
+    pub fn set_group_commits<'a>(
+        &'a self,
+        group: &'a str,
+        offsets: &'a [crate::OffsetCommit],
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let to_commit = |commit: &crate::OffsetCommit| v1::OffsetToCommit {
+                partition: Some(named(&commit.partition.topic, commit.partition.partition)),
+                offset: commit.offset.0,
+                metadata: commit.metadata.clone(),
+                ..Default::default()
+            };
+            let request = v1::CommitOffsetsRequest {
+                group_id: group.to_owned(),
+                offsets: offsets.iter().map(to_commit).collect(),
+                ..Default::default()
+            };
+            self.cluster.commit_offsets(request).await
+        })
     }
 
     /// Deletes committed offsets of partitions whose topics no member of the group subscribes to.
@@ -107,7 +92,10 @@ impl Admin {
                 .map(|(topic, partition)| named(topic, *partition))
                 .collect(),
         };
-        let answer = ask_coordinator!(self, group, delete_offsets, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Coordinator(group, Repeat::Safe), &request)
+            .await?;
         let mut results = answer.results.into_iter();
         results.try_for_each(|result| of_partition(result.partition.as_ref(), result.error))
     }
@@ -120,7 +108,9 @@ impl Admin {
         let request = v1::DeleteGroupRequest {
             group_id: group.to_owned(),
         };
-        ask_coordinator!(self, group, delete_group, request, Repeat::Unsafe)?;
+        self.cluster
+            .call(Route::Coordinator(group, Repeat::Unsafe), &request)
+            .await?;
         Ok(())
     }
 }

@@ -81,6 +81,7 @@ mod random;
 mod raw;
 mod recovery;
 mod retry;
+mod rpc;
 #[cfg(feature = "schemas")]
 pub mod schemas;
 mod tls;

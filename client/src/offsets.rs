@@ -3,14 +3,15 @@
 use std::future::Future;
 use std::time::Instant;
 
+use futures::future::BoxFuture;
 use highwater_proto::{ApiError, Offset, Reason, v1};
 use v1::offset_spec::Spec;
-use v1::offsets_service_client::OffsetsServiceClient;
 
 use crate::attempt::{Attempt, Attempts, attempt};
 use crate::cluster::Cluster;
 use crate::line::Line;
 use crate::retry::wants_metadata;
+use crate::rpc;
 use crate::{Error, Isolation};
 
 /// A position in a partition: where to start reading, or what to look up with
@@ -110,17 +111,19 @@ fn no_offset() -> Error {
 }
 
 /// Asks the partition's leader; `None` when there is no such offset.
-async fn list(
-    cluster: &Cluster,
-    topic: &str,
+fn list<'a>(
+    cluster: &'a Cluster,
+    topic: &'a str,
     partition: u32,
     spec: Spec,
     isolation: Isolation,
-) -> Result<Option<FoundOffset>, Error> {
-    at_leader(cluster, topic, partition, |channel| {
-        ask(cluster, channel, topic, partition, spec, isolation)
+) -> BoxFuture<'a, Result<Option<FoundOffset>, Error>> {
+    Box::pin(async move {
+        at_leader(cluster, topic, partition, |channel| {
+            ask(cluster, channel, topic, partition, spec, isolation)
+        })
+        .await
     })
-    .await
 }
 
 /// Sends an idempotent request to the partition's leader, following the leader if it moves, until
@@ -223,9 +226,7 @@ async fn ask(
         isolation: v1::Isolation::from(isolation).into(),
         accepts_gaps: true,
     });
-    let answer = OffsetsServiceClient::new(channel)
-        .list_offsets(request)
-        .await?;
+    let answer = rpc::send(channel, request).await?;
     let listed = answer.into_inner().offsets.into_iter().next();
     let listed = listed.unwrap_or_default();
     if let Some(error) = listed.error {

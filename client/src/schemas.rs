@@ -43,10 +43,9 @@ pub use highwater_schema::{
 };
 use highwater_schema::{Import, Schema};
 use uuid::Uuid;
-use v1::schema_service_client::SchemaServiceClient as Service;
 
-use crate::admin::ask;
-use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::{Cluster, Repeat};
+use crate::rpc::Route;
 use crate::{Client, Error};
 
 /// Registers, finds and deletes schemas. Any answer includes all changes that were acknowledged
@@ -150,7 +149,10 @@ impl Schemas {
             guid: options.guid.map(guid_bytes).unwrap_or_default(),
             deleted: options.is_deleted,
         };
-        let answer = ask!(self, Service.register_schema, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         versioned(answer.version, answer.schema, Vec::new())
     }
 
@@ -164,7 +166,10 @@ impl Schemas {
             definition: Some(schema.clone().into()),
             include_deleted: self.includes_deleted,
         };
-        let answer = ask!(self, Service.find_schema, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         versioned(answer.version, answer.schema, Vec::new())
     }
 
@@ -184,7 +189,11 @@ impl Schemas {
             definition: Some(schema.clone().into()),
             version,
         };
-        Ok(ask!(self, Service.check_schema, request, Repeat::Safe)?.problems)
+        Ok(self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?
+            .problems)
     }
 
     /// A version of a subject, which may be [`LATEST`].
@@ -198,7 +207,10 @@ impl Schemas {
             include_deleted: self.includes_deleted,
             serialized: self.is_serialized,
         };
-        let answer = ask!(self, Service.get_schema_version, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         versioned(answer.version, answer.schema, answer.referenced_by)
     }
 
@@ -211,7 +223,10 @@ impl Schemas {
             subject: scope(subject)?,
             include_deleted: self.includes_deleted,
         };
-        let answer = ask!(self, Service.list_schema_versions, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         self.listed(answer.versions)
     }
 
@@ -285,7 +300,10 @@ impl Schemas {
     pub async fn settings(&self, subject: Option<&str>) -> Result<(Settings, Settings), Error> {
         let subject = scope(subject)?;
         let request = v1::GetSchemaSettingsRequest { subject };
-        let answer = ask!(self, Service.get_schema_settings, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         let read = |it: Option<v1::SchemaSettings>| Settings::try_from(it.unwrap_or_default());
         Ok((read(answer.own)?, read(answer.effective)?))
     }
@@ -308,7 +326,10 @@ impl Schemas {
             unset: unset.iter().map(ToString::to_string).collect(),
             force,
         };
-        ask!(self, Service.alter_schema_settings, request, Repeat::Safe).map(drop)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
+        Ok(())
     }
 
     /// Takes over from a registry that is lost: skips the ids that it may have given out, and sets
@@ -318,7 +339,11 @@ impl Schemas {
     /// `POLICY_VIOLATION` if the registry is read-only.
     pub async fn finish_import(&self) -> Result<u32, Error> {
         let request = v1::FinishSchemaImportRequest {};
-        Ok(ask!(self, Service.finish_schema_import, request, Repeat::Safe)?.skipped_to)
+        Ok(self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?
+            .skipped_to)
     }
 
     async fn remove(
@@ -332,13 +357,11 @@ impl Schemas {
             version,
             permanent,
         };
-        Ok(ask!(
-            self,
-            Service.delete_schema_versions,
-            request,
-            Repeat::Unsafe
-        )?
-        .versions)
+        Ok(self
+            .cluster
+            .call(Route::Any(Repeat::Unsafe), &request)
+            .await?
+            .versions)
     }
 
     async fn get(
@@ -352,7 +375,7 @@ impl Schemas {
             SchemaId::Guid(guid) => request.guid = guid_bytes(guid),
         }
         add_wishes(&mut request);
-        ask!(self, Service.get_schema, request, Repeat::Safe)
+        self.cluster.call(Route::Any(Repeat::Safe), &request).await
     }
 
     /// A schema, parsed with all that it refers to.

@@ -9,11 +9,11 @@ use highwater_access::{
 };
 use highwater_auth::Secret;
 use highwater_proto::{ApiError, Reason, v1};
-use v1::access_service_client::AccessServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::Repeat;
+use crate::rpc::Route;
 
 /// A user to create with [`Admin::create_user`].
 #[derive(Clone, Debug)]
@@ -79,12 +79,7 @@ impl Admin {
             name: name.map(str::to_owned),
             with_keys,
         };
-        ask!(
-            self,
-            AccessServiceClient.describe_users,
-            request,
-            Repeat::Safe
-        )
+        self.cluster.call(Route::Any(Repeat::Safe), &request).await
     }
 
     /// Creates a user.
@@ -137,7 +132,7 @@ impl Admin {
             name: name.to_owned(),
             action: action.encode(),
         };
-        decode(ask!(self, AccessServiceClient.alter_user, request, repeat)?)
+        decode(self.cluster.call(Route::Any(repeat), &request).await?)
     }
 
     /// The access rules that a filter selects. Any user may list their own.
@@ -145,12 +140,10 @@ impl Admin {
         let request = v1::DescribeRulesRequest {
             filter: Some(filter.encode()),
         };
-        let found = ask!(
-            self,
-            AccessServiceClient.describe_rules,
-            request,
-            Repeat::Safe
-        )?;
+        let found = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         decode(found.rules)
     }
 
@@ -182,12 +175,11 @@ impl Admin {
     /// # Errors
     /// `LIMIT_EXCEEDED` for more than 5,000 rules.
     pub async fn alter_rules(&self, change: &RulesChange) -> Result<Outcome, Error> {
-        decode(ask!(
-            self,
-            AccessServiceClient.alter_rules,
-            change.encode(),
-            Repeat::Unsafe
-        )?)
+        decode(
+            self.cluster
+                .call(Route::Any(Repeat::Unsafe), &change.encode())
+                .await?,
+        )
     }
 
     /// What [`alter_rules`](Self::alter_rules) would remove and add.
@@ -196,12 +188,11 @@ impl Admin {
             validate_only: true,
             ..change.encode()
         };
-        decode(ask!(
-            self,
-            AccessServiceClient.alter_rules,
-            request,
-            Repeat::Safe
-        )?)
+        decode(
+            self.cluster
+                .call(Route::Any(Repeat::Safe), &request)
+                .await?,
+        )
     }
 
     /// Whether a client with the principal, groups and address of `login` may perform an operation,
@@ -220,12 +211,11 @@ impl Admin {
             resource_type: resource.kind().encode(),
             resource_name: resource.name().to_owned(),
         };
-        decode(ask!(
-            self,
-            AccessServiceClient.explain_access,
-            request,
-            Repeat::Safe
-        )?)
+        decode(
+            self.cluster
+                .call(Route::Any(Repeat::Safe), &request)
+                .await?,
+        )
     }
 
     /// All quotas, or those that name `user` or the default user. Any user may list their own.
@@ -233,12 +223,10 @@ impl Admin {
         let request = v1::DescribeQuotasRequest {
             user: user.map(str::to_owned),
         };
-        let found = ask!(
-            self,
-            AccessServiceClient.describe_quotas,
-            request,
-            Repeat::Safe
-        )?;
+        let found = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         decode(found.quotas)
     }
 
@@ -247,12 +235,11 @@ impl Admin {
     /// # Errors
     /// `INVALID_REQUEST` for a limit that this kind of entity cannot have.
     pub async fn alter_quota(&self, change: &QuotaChange) -> Result<Outcome, Error> {
-        decode(ask!(
-            self,
-            AccessServiceClient.alter_quota,
-            change.encode(),
-            Repeat::Safe
-        )?)
+        decode(
+            self.cluster
+                .call(Route::Any(Repeat::Safe), &change.encode())
+                .await?,
+        )
     }
 }
 

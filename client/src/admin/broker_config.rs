@@ -1,11 +1,11 @@
 //! The configuration of brokers, and their logs.
 
 use highwater_proto::v1;
-use v1::upkeep_service_client::UpkeepServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::Repeat;
+use crate::rpc::Route;
 
 /// The value of one key on one broker, from [`Admin::broker_config`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,12 +31,12 @@ impl Admin {
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
     pub async fn broker_config(&self, broker: u32) -> Result<Vec<BrokerConfigValue>, Error> {
-        let mut service = UpkeepServiceClient::new(self.channel_to(broker).await?);
-        let request = self.cluster.request(v1::DescribeBrokerConfigRequest {});
-        let values = service
-            .describe_broker_config(request)
+        let request = v1::DescribeBrokerConfigRequest {};
+        let address = self.address_of(broker).await?;
+        let values = self
+            .cluster
+            .call(Route::Broker(&address), &request)
             .await?
-            .into_inner()
             .values;
         let decode = |one: v1::BrokerConfigValue| BrokerConfigValue {
             key: one.key,
@@ -67,13 +67,10 @@ impl Admin {
             unset: unset.iter().map(ToString::to_string).collect(),
             validate_only: false,
         };
-        ask!(
-            self,
-            UpkeepServiceClient.alter_cluster_config,
-            request,
-            Repeat::Safe
-        )
-        .map(drop)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
+        Ok(())
     }
 
     /// The last lines of one broker's log, the oldest first. An embedded broker has none.
@@ -81,8 +78,9 @@ impl Admin {
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
     pub async fn recent_log(&self, broker: u32) -> Result<Vec<String>, Error> {
-        let mut service = UpkeepServiceClient::new(self.channel_to(broker).await?);
-        let request = self.cluster.request(v1::ReadRecentLogRequest {});
-        Ok(service.read_recent_log(request).await?.into_inner().lines)
+        let request = v1::ReadRecentLogRequest {};
+        let address = self.address_of(broker).await?;
+        let response = self.cluster.call(Route::Broker(&address), &request).await?;
+        Ok(response.lines)
     }
 }

@@ -1,10 +1,10 @@
 //! The clocks of brokers.
 
 use highwater_proto::v1;
-use v1::clock_service_client::ClockServiceClient;
 
 use super::Admin;
 use crate::Error;
+use crate::rpc::Route;
 
 impl Admin {
     /// Confirms that the clock of a broker is right, although the cluster doubts it (`CLOCK_SKEW`).
@@ -15,11 +15,9 @@ impl Admin {
     /// `POLICY_VIOLATION` while the other brokers' clocks disagree; `INVALID_REQUEST` if the
     /// cluster has no such broker.
     pub async fn trust_clock(&self, broker: u32) -> Result<i64, Error> {
-        let channel = self.channel_to(broker).await?;
-        let request = self.cluster.request(v1::TrustClockRequest {});
-        let answer = ClockServiceClient::new(channel)
-            .trust_clock(request)
-            .await?;
-        Ok(answer.into_inner().time_ms)
+        let request = v1::TrustClockRequest {};
+        let address = self.address_of(broker).await?;
+        let response = self.cluster.call(Route::Broker(&address), &request).await?;
+        Ok(response.time_ms)
     }
 }

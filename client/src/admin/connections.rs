@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use highwater_proto::{ApiError, Reason, v1};
-use v1::connections_service_client::ConnectionsServiceClient;
 
 use super::Admin;
-use crate::line::Line;
+use crate::rpc::Route;
 use crate::{Error, metadata};
 
 /// An open connection of a client, from [`Admin::connections`].
@@ -39,14 +39,12 @@ impl Admin {
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
     pub async fn connections(&self, broker: u32) -> Result<Vec<ClientConnection>, Error> {
-        let mut service = ConnectionsServiceClient::new(self.channel_to(broker).await?);
+        let address = self.address_of(broker).await?;
         let mut all: Vec<ClientConnection> = Vec::new();
         loop {
             let after_id = all.last().map_or(0, |last| last.id);
-            let request = self
-                .cluster
-                .request(v1::ListConnectionsRequest { after_id });
-            let page = service.list_connections(request).await?.into_inner();
+            let request = v1::ListConnectionsRequest { after_id };
+            let page = self.cluster.call(Route::Broker(&address), &request).await?;
             all.extend(page.connections.into_iter().map(decode));
             if !page.has_more {
                 return Ok(all);
@@ -54,15 +52,17 @@ impl Admin {
         }
     }
 
-    /// The connection to one broker, for a request about that broker alone.
-    pub(super) async fn channel_to(&self, broker: u32) -> Result<Line, Error> {
-        let brokers = self.metadata(&[]).await?.brokers;
-        let at = brokers.iter().find(|at| at.broker_id == broker);
-        let at = at.ok_or_else(|| {
-            let message = format!("the cluster has no broker {broker}");
-            Error::Api(ApiError::new(Reason::InvalidRequest, message))
-        })?;
-        self.cluster.channel(&metadata::address_of(at))
+    /// The address of a broker, for a request about that broker alone.
+    pub(super) fn address_of(&self, broker: u32) -> BoxFuture<'_, Result<String, Error>> {
+        Box::pin(async move {
+            let brokers = self.metadata(&[]).await?.brokers;
+            let at = brokers.iter().find(|at| at.broker_id == broker);
+            let at = at.ok_or_else(|| {
+                let message = format!("the cluster has no broker {broker}");
+                Error::Api(ApiError::new(Reason::InvalidRequest, message))
+            })?;
+            Ok(metadata::address_of(at))
+        })
     }
 }
 

@@ -5,9 +5,9 @@ use std::ops::{Bound, RangeBounds};
 use highwater_proto::v1;
 
 use super::Admin;
-use super::queue::client;
+use crate::Error;
 use crate::groups::named;
-use crate::{Error, offsets};
+use crate::rpc::Route;
 
 /// A record that a queue has given up, from [`Admin::dead_letters`]. The record itself is still in
 /// its partition, where a consumer can read it.
@@ -38,6 +38,7 @@ impl Admin {
         partition: u32,
         most: usize,
     ) -> Result<Vec<DeadLetter>, Error> {
+        let route = Route::Leader(topic, partition);
         let mut letters: Vec<DeadLetter> = Vec::new();
         while letters.len() < most {
             let request = v1::ListDeadLettersRequest {
@@ -46,16 +47,7 @@ impl Admin {
                 before_offset: letters.last().map(|letter| letter.offset),
                 max_letters: u32::try_from(most - letters.len()).unwrap_or(u32::MAX),
             };
-            let list = |channel| {
-                let request = self.cluster.request(request.clone());
-                async move {
-                    Ok(client(channel)
-                        .list_dead_letters(request)
-                        .await?
-                        .into_inner())
-                }
-            };
-            let page = offsets::at_leader(&self.cluster, topic, partition, list).await?;
+            let page = self.cluster.call(route, &request).await?;
             if page.letters.is_empty() {
                 break;
             }
@@ -110,18 +102,10 @@ impl Admin {
         partition: u32,
         mut request: v1::ResolveDeadLettersRequest,
     ) -> Result<u64, Error> {
+        let route = Route::Leader(topic, partition);
         let mut count = 0;
         loop {
-            let resolve = |channel| {
-                let request = self.cluster.request(request.clone());
-                async move {
-                    Ok(client(channel)
-                        .resolve_dead_letters(request)
-                        .await?
-                        .into_inner())
-                }
-            };
-            let answer = offsets::at_leader(&self.cluster, topic, partition, resolve).await?;
+            let answer = self.cluster.call(route, &request).await?;
             count += answer.count;
             match answer.next_offset {
                 Some(next) => request.start_offset = next,

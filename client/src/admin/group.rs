@@ -7,7 +7,8 @@ use std::time::Duration;
 use highwater_proto::{Offset, v1};
 
 use super::{Admin, BrokerDescription};
-use crate::groups::{client, of_partition};
+use crate::groups::of_partition;
+use crate::rpc::Route;
 use crate::{Error, GroupPartition};
 
 /// A group in a list, from [`Admin::groups`].
@@ -224,9 +225,8 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     pub async fn groups_on(&self, broker: &BrokerDescription) -> Result<CoordinatedGroups, Error> {
-        let channel = self.cluster.channel(&broker.address)?;
-        let request = self.cluster.request(v1::ListGroupsRequest {});
-        let answer = client(channel).list_groups(request).await?.into_inner();
+        let route = Route::Broker(&broker.address);
+        let answer = self.cluster.call(route, &v1::ListGroupsRequest {}).await?;
         Ok(CoordinatedGroups {
             groups: answer.groups.into_iter().map(Into::into).collect(),
             other_coordinators: answer.elsewhere.iter().map(|one| one.coordinator).collect(),

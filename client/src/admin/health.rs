@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use highwater_proto::election::Election;
 use highwater_proto::{FindingReason, TopicPartition};
 use tokio::time::timeout;
@@ -65,31 +65,36 @@ impl Admin {
     ///
     /// # Errors
     /// No broker can be reached; `CLUSTER_AUTHORIZATION_FAILED`.
-    pub async fn health(&self) -> Result<ClusterHealth, Error> {
-        let topology = match timeout(CONTROLLER_PATIENCE, self.linearizable_topology(&[])).await {
-            Ok(Ok(topology)) => topology,
-            _ => self.topology(&[]).await?,
-        };
-        self.health_of(topology).await
+    pub fn health(&self) -> BoxFuture<'_, Result<ClusterHealth, Error>> {
+        Box::pin(async move {
+            let topology = match timeout(CONTROLLER_PATIENCE, self.linearizable_topology(&[])).await
+            {
+                Ok(Ok(topology)) => topology,
+                _ => self.topology(&[]).await?,
+            };
+            self.health_of(topology).await
+        })
     }
 
     /// As [`Admin::health`], for the brokers and topics of a topology that is at hand.
     ///
     /// # Errors
     /// `CLUSTER_AUTHORIZATION_FAILED`.
-    pub async fn health_of(&self, mut topology: Topology) -> Result<ClusterHealth, Error> {
-        let views = topology.brokers.iter().map(|broker| async move {
-            let known = question::ask(broker, self.metadata_on(&broker.address)).await;
-            Some((broker.id, Topology::try_from(known.ok()?).ok()?))
-        });
-        let (brokers, elections, views) = futures::join!(
-            question::describe_brokers(self, &topology.brokers),
-            question::elections(self, &topology.brokers),
-            join_all(views)
-        );
-        let views: Vec<_> = views.into_iter().flatten().collect();
-        confirm_leaders(&mut topology, &views, &elections);
-        Ok(ClusterHealth::new(topology, brokers?, &elections))
+    pub fn health_of(&self, mut topology: Topology) -> BoxFuture<'_, Result<ClusterHealth, Error>> {
+        Box::pin(async move {
+            let views = topology.brokers.iter().map(|broker| async move {
+                let known = question::ask(broker, self.metadata_on(&broker.address)).await;
+                Some((broker.id, Topology::try_from(known.ok()?).ok()?))
+            });
+            let (brokers, elections, views) = futures::join!(
+                question::describe_brokers(self, &topology.brokers),
+                question::elections(self, &topology.brokers),
+                join_all(views)
+            );
+            let views: Vec<_> = views.into_iter().flatten().collect();
+            confirm_leaders(&mut topology, &views, &elections);
+            Ok(ClusterHealth::new(topology, brokers?, &elections))
+        })
     }
 }
 

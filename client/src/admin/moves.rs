@@ -1,12 +1,12 @@
 //! Replica placement, leadership transfer and broker replacement.
 
 use highwater_proto::v1;
-use v1::placement_service_client::PlacementServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
-use crate::offsets;
+use crate::cluster::Repeat;
+use crate::groups::named;
+use crate::rpc::Route;
 
 /// New replicas for some partitions, for [`Admin::reassign`]. Either all of these moves start,
 /// or none.
@@ -60,15 +60,10 @@ impl Admin {
             partition: Some(named(topic, partition)),
             to_broker_id: to,
         };
-        let transfer = |channel| {
-            let request = self.cluster.request(request.clone());
-            async move {
-                let mut client = PlacementServiceClient::new(channel);
-                client.transfer_leader(request).await?;
-                Ok(())
-            }
-        };
-        offsets::at_leader(&self.cluster, topic, partition, transfer).await
+        self.cluster
+            .call(Route::Leader(topic, partition), &request)
+            .await?;
+        Ok(())
     }
 
     /// Allows a broker whose data directory is lost to start again with an empty one. With
@@ -82,20 +77,9 @@ impl Admin {
             broker_id: broker,
             validate_only,
         };
-        ask!(
-            self,
-            PlacementServiceClient.replace_broker,
-            request,
-            Repeat::Safe
-        )
-        .map(drop)
-    }
-}
-
-fn named(topic: &str, partition: u32) -> v1::TopicPartition {
-    v1::TopicPartition {
-        topic: topic.to_owned(),
-        partition,
-        ..v1::TopicPartition::default()
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
+        Ok(())
     }
 }

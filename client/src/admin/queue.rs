@@ -1,13 +1,12 @@
 //! The queues of share groups, and the configs of groups.
 
 use highwater_proto::{Offset, lag, v1};
-use v1::queues_service_client::QueuesServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
-use crate::groups::{ask_coordinator, named};
-use crate::line::Line;
+use crate::cluster::Repeat;
+use crate::groups::named;
+use crate::rpc::Route;
 
 /// The progress of a share group in one partition, from [`Admin::describe_queues`].
 #[derive(Clone, Debug)]
@@ -131,7 +130,10 @@ impl Admin {
         let request = v1::DescribeQueuesRequest {
             group_id: group.to_owned(),
         };
-        let answer = ask_coordinator!(self, group, describe, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Coordinator(group, Repeat::Safe), &request)
+            .await?;
         Ok(answer.queues.into_iter().map(description).collect())
     }
 
@@ -157,7 +159,9 @@ impl Admin {
             group_id: group.to_owned(),
             queues: resets.collect(),
         };
-        ask_coordinator!(self, group, reset, request, Repeat::Unsafe)?;
+        self.cluster
+            .call(Route::Coordinator(group, Repeat::Unsafe), &request)
+            .await?;
         Ok(())
     }
 
@@ -170,7 +174,9 @@ impl Admin {
             group_id: group.to_owned(),
             topics: topics.iter().map(|&topic| topic.to_owned()).collect(),
         };
-        ask_coordinator!(self, group, delete, request, Repeat::Safe)?;
+        self.cluster
+            .call(Route::Coordinator(group, Repeat::Safe), &request)
+            .await?;
         Ok(())
     }
 
@@ -182,13 +188,10 @@ impl Admin {
         let request = v1::DescribeGroupConfigsRequest {
             group_id: group.to_owned(),
         };
-        ask!(
-            self,
-            QueuesServiceClient.describe_configs,
-            request,
-            Repeat::Safe
-        )
-        .map(configs)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await
+            .map(configs)
     }
 
     /// Sets configs (name, value) of a group and returns others to their defaults, all or none.
@@ -227,19 +230,11 @@ impl Admin {
         &self,
         request: v1::AlterGroupConfigsRequest,
     ) -> Result<Vec<GroupConfig>, Error> {
-        ask!(
-            self,
-            QueuesServiceClient.alter_configs,
-            request,
-            Repeat::Safe
-        )
-        .map(configs)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await
+            .map(configs)
     }
-}
-
-/// The service that `ask_coordinator!` calls in this file.
-pub(super) fn client(channel: Line) -> QueuesServiceClient<Line> {
-    QueuesServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
 fn alteration(group: &str, set: &[(&str, &str)], unset: &[&str]) -> v1::AlterGroupConfigsRequest {

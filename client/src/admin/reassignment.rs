@@ -1,11 +1,11 @@
 //! Starting, watching and cancelling moves of replicas.
 
 use highwater_proto::v1;
-use v1::placement_service_client::PlacementServiceClient;
 
 use super::{Admin, BrokerDescription, Moves};
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::Repeat;
+use crate::rpc::Route;
 
 /// A change of which brokers hold replicas, for [`Admin::reassign`]. [`Moves`] converts into it.
 ///
@@ -123,7 +123,6 @@ impl Admin {
         &self,
         change: impl Into<Reassignment>,
     ) -> Result<Vec<PlannedMove>, Error> {
-        use PlacementServiceClient as Placement;
         let moves = match change.into().0 {
             Request::Moves(request) => {
                 let repeat = if request.validate_only {
@@ -131,19 +130,19 @@ impl Admin {
                 } else {
                     Repeat::Unsafe
                 };
-                ask!(self, Placement.move_replicas, request, repeat)?.moves
+                self.cluster.call(Route::Any(repeat), &request).await?.moves
             }
             Request::ReplicationFactor(request) => {
-                ask!(
-                    self,
-                    Placement.set_replication_factor,
-                    request,
-                    Repeat::Safe
-                )?
-                .moves
+                self.cluster
+                    .call(Route::Any(Repeat::Safe), &request)
+                    .await?
+                    .moves
             }
             Request::Decommission(request) => {
-                ask!(self, Placement.decommission_broker, request, Repeat::Safe)?.moves
+                self.cluster
+                    .call(Route::Any(Repeat::Safe), &request)
+                    .await?
+                    .moves
             }
         };
         Ok(convert(moves))
@@ -167,15 +166,12 @@ impl Admin {
         broker: &BrokerDescription,
         topic: Option<&str>,
     ) -> Result<Vec<OngoingMove>, Error> {
-        let request = self.cluster.short_request(v1::ListMovesRequest {
+        let request = v1::ListMovesRequest {
             topic: topic.unwrap_or_default().to_owned(),
             as_known_here: true,
-        });
-        let mut client = PlacementServiceClient::new(self.cluster.channel(&broker.address)?)
-            .max_decoding_message_size(MAX_RESPONSE_BYTES);
-        Ok(convert(
-            client.list_moves(request).await?.into_inner().moves,
-        ))
+        };
+        let route = Route::BrokerBriefly(&broker.address);
+        Ok(convert(self.cluster.call(route, &request).await?.moves))
     }
 
     /// Cancels moves and restores the previous replicas: of one partition, of a topic, or all. A
@@ -193,12 +189,10 @@ impl Admin {
             topic: topic.unwrap_or_default().to_owned(),
             partition,
         };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.cancel_moves,
-            request,
-            Repeat::Safe
-        )?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         Ok(convert(answer.moves))
     }
 
@@ -208,12 +202,10 @@ impl Admin {
     /// `POLICY_VIOLATION` if the broker is not being decommissioned.
     pub async fn recommission_broker(&self, broker: u32) -> Result<Vec<PlannedMove>, Error> {
         let request = v1::CancelDecommissionRequest { broker_id: broker };
-        let answer = ask!(
-            self,
-            PlacementServiceClient.cancel_decommission,
-            request,
-            Repeat::Unsafe
-        )?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Unsafe), &request)
+            .await?;
         Ok(convert(answer.moves))
     }
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use highwater_proto::{ApiError, Offset, Reason, v1};
-use v1::admin_service_client::AdminServiceClient;
 
 use super::Admin;
 use crate::offsets::{self, FoundOffset, StartOffset};
+use crate::rpc;
 use crate::{Error, Isolation};
 
 impl Admin {
@@ -42,42 +43,42 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, `OFFSET_OUT_OF_RANGE`.
-    pub async fn trim_partition(
-        &self,
-        topic: &str,
+    pub fn trim_partition<'a>(
+        &'a self,
+        topic: &'a str,
         partition: u32,
         before: Option<Offset>,
-    ) -> Result<Offset, Error> {
-        let request = v1::TrimPartitionsRequest {
-            items: vec![v1::TrimItem {
-                partition: Some(v1::TopicPartition {
-                    topic: topic.to_owned(),
-                    partition,
-                    ..v1::TopicPartition::default()
-                }),
-                before_offset: before.map(u64::from),
-            }],
-            override_owner: self.override_owner,
-        };
-        let trim = |channel| {
-            let request = self.cluster.request(request.clone());
-            async move {
-                let answer = AdminServiceClient::new(channel)
-                    .trim_partitions(request)
-                    .await?;
-                match answer.into_inner().outcomes.into_iter().next() {
-                    Some(v1::TrimOutcome {
-                        error: Some(error), ..
-                    }) => Err(error.into()),
-                    Some(outcome) => Ok(Offset(outcome.log_start_offset)),
-                    None => Err(ApiError::new(
-                        Reason::UnknownServerError,
-                        "the broker answered nothing for the partition",
-                    )),
+    ) -> BoxFuture<'a, Result<Offset, Error>> {
+        Box::pin(async move {
+            let request = v1::TrimPartitionsRequest {
+                items: vec![v1::TrimItem {
+                    partition: Some(v1::TopicPartition {
+                        topic: topic.to_owned(),
+                        partition,
+                        ..v1::TopicPartition::default()
+                    }),
+                    before_offset: before.map(u64::from),
+                }],
+                override_owner: self.override_owner,
+            };
+            let trim = |channel| {
+                let request = self.cluster.request(request.clone());
+                async move {
+                    let answer = rpc::send(channel, request).await?;
+                    match answer.into_inner().outcomes.into_iter().next() {
+                        Some(v1::TrimOutcome {
+                            error: Some(error), ..
+                        }) => Err(error.into()),
+                        Some(outcome) => Ok(Offset(outcome.log_start_offset)),
+                        None => Err(ApiError::new(
+                            Reason::UnknownServerError,
+                            "the broker answered nothing for the partition",
+                        )),
+                    }
                 }
-            }
-        };
-        offsets::at_leader(&self.cluster, topic, partition, trim).await
+            };
+            offsets::at_leader(&self.cluster, topic, partition, trim).await
+        })
     }
 
     /// Finds an offset of a partition: its first, its next, or the first at or after a time.

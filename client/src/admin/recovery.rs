@@ -1,11 +1,11 @@
 //! Recovery of partitions that lost the majority of their replicas.
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use highwater_proto::{ApiError, Reason, v1};
-use v1::recovery_service_client::RecoveryServiceClient;
 
 use super::Admin;
 use crate::recovery::{OfflinePartition, plan};
+use crate::rpc::Route;
 use crate::{Error, metadata};
 
 impl Admin {
@@ -26,25 +26,27 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::lost_partitions`].
-    pub async fn lost_partitions_keeping(
-        &self,
-        topics: &[String],
-        logs: &[u64],
-    ) -> Result<Vec<OfflinePartition>, Error> {
-        let brokers = self.metadata(&[]).await?.brokers;
-        let up = brokers.into_iter().filter(|broker| broker.alive);
-        let asked = up.map(|broker| async move {
-            let request = v1::DescribeLeaderlessRequest {
-                topics: topics.to_vec(),
-                with_transactions: true,
-            };
-            let address = metadata::address_of(&broker);
-            let answer = self.leaderless_on(&address, request).await?;
-            Ok::<_, Error>((broker.broker_id, answer))
-        });
-        let answers = join_all(asked).await;
-        let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(plan(&answers, logs))
+    pub fn lost_partitions_keeping<'a>(
+        &'a self,
+        topics: &'a [String],
+        logs: &'a [u64],
+    ) -> BoxFuture<'a, Result<Vec<OfflinePartition>, Error>> {
+        Box::pin(async move {
+            let brokers = self.metadata(&[]).await?.brokers;
+            let up = brokers.into_iter().filter(|broker| broker.alive);
+            let asked = up.map(|broker| async move {
+                let request = v1::DescribeLeaderlessRequest {
+                    topics: topics.to_vec(),
+                    with_transactions: true,
+                };
+                let address = metadata::address_of(&broker);
+                let answer = self.leaderless_on(&address, request).await?;
+                Ok::<_, Error>((broker.broker_id, answer))
+            });
+            let answers = join_all(asked).await;
+            let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
+            Ok(plan(&answers, logs))
+        })
     }
 
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas
@@ -63,10 +65,10 @@ impl Admin {
             let message = "no replica of the partition is left to recover it from";
             Error::Api(ApiError::new(Reason::InvalidRequest, message))
         })?;
-        let channel = self.cluster.channel(&metadata::address_of(holder))?;
-        let request = self.cluster.request(lost.request.clone());
-        let mut client = RecoveryServiceClient::new(channel);
-        client.recover_partition(request).await?;
+        let address = metadata::address_of(holder);
+        self.cluster
+            .call(Route::Broker(&address), &lost.request)
+            .await?;
         Ok(())
     }
 }

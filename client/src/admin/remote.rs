@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use highwater_proto::{Reason, v1};
-use v1::remote_service_client::RemoteServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::Repeat;
+use crate::rpc::Route;
 
 /// A picture of a cluster in its bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -264,12 +264,10 @@ impl Admin {
     /// `UNSUPPORTED` from a broker that is too old.
     pub async fn backup_status(&self) -> Result<BackupStatus, Error> {
         let request = v1::DescribeRemoteRequest {};
-        let status = ask!(
-            self,
-            RemoteServiceClient.describe_remote,
-            request,
-            Repeat::Safe
-        )?;
+        let status = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         let restores = status.restores.into_iter().map(|it| RestoreProgress {
             topic: it.topic,
             point: it.point,
@@ -323,13 +321,11 @@ impl Admin {
     /// `POLICY_VIOLATION` if the cluster takes no points.
     pub async fn request_point(&self) -> Result<u64, Error> {
         let request = v1::RequestPointRequest {};
-        Ok(ask!(
-            self,
-            RemoteServiceClient.request_point,
-            request,
-            Repeat::Safe
-        )?
-        .after_number)
+        Ok(self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?
+            .after_number)
     }
 
     /// Checks that the bucket has the objects of a point, by default the newest of this cluster. If
@@ -356,12 +352,7 @@ impl Admin {
                 read: reads,
                 position,
             };
-            let done = ask!(
-                self,
-                RemoteServiceClient.verify_point,
-                request,
-                Repeat::Safe
-            );
+            let done = self.cluster.call(Route::Any(Repeat::Safe), &request).await;
             let may_go_on = number.is_none() && all.point.number != 0;
             let done = match done {
                 Err(error) if may_go_on && error.reason() == Reason::PolicyViolation => {
@@ -458,12 +449,16 @@ impl Admin {
 
     async fn ask_to_reset(&self, validate_only: bool, repeat: Repeat) -> Result<u64, Error> {
         let request = v1::ResetBackupRequest { validate_only };
-        Ok(ask!(self, RemoteServiceClient.reset_backup, request, repeat)?.dropped_points)
+        Ok(self
+            .cluster
+            .call(Route::Any(repeat), &request)
+            .await?
+            .dropped_points)
     }
 
     async fn ask_to_prune(&self, validate_only: bool, repeat: Repeat) -> Result<Pruning, Error> {
         let request = v1::PruneBackupRequest { validate_only };
-        let pruned = ask!(self, RemoteServiceClient.prune_backup, request, repeat)?;
+        let pruned = self.cluster.call(Route::Any(repeat), &request).await?;
         Ok(Pruning {
             dropped_points: pruned.dropped_points,
             topics: pruned.topics,
@@ -481,7 +476,10 @@ impl Admin {
             newest_of_each,
             topic: topic.to_owned(),
         };
-        let listed = ask!(self, RemoteServiceClient.list_points, request, Repeat::Safe)?;
+        let listed = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         Ok(listed.points.into_iter().map(Into::into).collect())
     }
 
@@ -490,7 +488,7 @@ impl Admin {
         request: v1::RestoreRequest,
         repeat: Repeat,
     ) -> Result<RestorePlan, Error> {
-        let plan = ask!(self, RemoteServiceClient.restore, request, repeat)?;
+        let plan = self.cluster.call(Route::Any(repeat), &request).await?;
         let topics = plan.topics.into_iter().map(|it| RestoredTopic {
             name: it.name,
             partitions: it.partitions,
@@ -509,7 +507,7 @@ impl Admin {
 
     async fn ask_to_release(&self, validate_only: bool, repeat: Repeat) -> Result<Release, Error> {
         let request = v1::ReleaseHoldRequest { validate_only };
-        let release = ask!(self, RemoteServiceClient.release_hold, request, repeat)?;
+        let release = self.cluster.call(Route::Any(repeat), &request).await?;
         let dropped = release
             .dropped
             .into_iter()

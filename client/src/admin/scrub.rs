@@ -1,11 +1,10 @@
 //! Verifying what brokers have stored.
 
 use highwater_proto::v1;
-use v1::scrub_service_client::ScrubServiceClient;
 
 use super::Admin;
 use crate::Error;
-use crate::cluster::MAX_RESPONSE_BYTES;
+use crate::rpc::Route;
 
 /// What [`Admin::scrub`] has read on one broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,16 +47,15 @@ impl Admin {
         topic: Option<&str>,
         partition: Option<u32>,
     ) -> Result<ScrubReport, Error> {
-        let client = ScrubServiceClient::new(self.channel_to(broker).await?);
-        let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let address = self.address_of(broker).await?;
         let (mut report, mut position) = (ScrubReport::default(), None);
         loop {
-            let request = self.cluster.request(v1::ScrubRequest {
+            let request = v1::ScrubRequest {
                 topic: topic.unwrap_or_default().to_owned(),
                 partition,
                 position,
-            });
-            let done = client.scrub(request).await?.into_inner();
+            };
+            let done = self.cluster.call(Route::Broker(&address), &request).await?;
             report.replicas += u64::from(done.replica_count);
             report.bytes += done.read_bytes;
             for range in done.damaged.into_iter().map(decode) {

@@ -3,10 +3,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use highwater_proto::v1;
-use v1::slow_log_service_client::SlowLogServiceClient;
 
 use super::Admin;
 use crate::Error;
+use crate::rpc::Route;
 
 /// An operation that took 5 ms or longer, from [`Admin::slow_operations`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,10 +35,13 @@ impl Admin {
         broker: u32,
         after_id: u64,
     ) -> Result<Vec<SlowOperation>, Error> {
-        let mut service = SlowLogServiceClient::new(self.channel_to(broker).await?);
+        let address = self.address_of(broker).await?;
         let request = v1::ListSlowOperationsRequest { after_id };
-        let answer = service.list_slow_operations(self.cluster.request(request));
-        let operations = answer.await?.into_inner().operations;
+        let operations = self
+            .cluster
+            .call(Route::Broker(&address), &request)
+            .await?
+            .operations;
         let now = SystemTime::now();
         let decode = |operation: v1::SlowOperation| SlowOperation {
             id: operation.id,

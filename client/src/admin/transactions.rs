@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use highwater_proto::{TopicPartition, v1};
-use v1::transactions_service_client::TransactionsServiceClient;
 
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
-use crate::groups::ask_coordinator;
-use crate::line::Line;
+use crate::cluster::Repeat;
+use crate::rpc::{self, Route};
 use crate::{Admin, Error, TransactionOwner};
 
 /// The state of an owner's current or last transaction.
@@ -101,10 +100,6 @@ impl From<v1::DescribedTransaction> for TransactionDescription {
     }
 }
 
-fn client(line: Line) -> TransactionsServiceClient<Line> {
-    TransactionsServiceClient::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES)
-}
-
 impl Admin {
     /// Lists the current or last transaction of every owner, sorted by owner.
     ///
@@ -122,22 +117,24 @@ impl Admin {
         self.list_transactions(true).await
     }
 
-    async fn list_transactions(
+    fn list_transactions(
         &self,
         open_only: bool,
-    ) -> Result<Vec<TransactionDescription>, Error> {
-        let listed = self.cluster.ask_all_coordinators(|line| async move {
-            let request = self
-                .cluster
-                .request(v1::ListTransactionsRequest { open_only });
-            let answer = client(line).list_transactions(request).await?;
-            Ok(answer.map(|answer| (answer.transactions, answer.elsewhere)))
-        });
-        let mut listed: Vec<TransactionDescription> =
-            listed.await?.into_iter().map(Into::into).collect();
-        listed.sort_by(|a, b| a.owner.cmp(&b.owner));
-        listed.dedup_by(|a, b| a.owner == b.owner);
-        Ok(listed)
+    ) -> BoxFuture<'_, Result<Vec<TransactionDescription>, Error>> {
+        Box::pin(async move {
+            let listed = self.cluster.ask_all_coordinators(|line| async move {
+                let request = self
+                    .cluster
+                    .request(v1::ListTransactionsRequest { open_only });
+                let answer = rpc::send(line, request).await?;
+                Ok(answer.map(|answer| (answer.transactions, answer.elsewhere)))
+            });
+            let mut listed: Vec<TransactionDescription> =
+                listed.await?.into_iter().map(Into::into).collect();
+            listed.sort_by(|a, b| a.owner.cmp(&b.owner));
+            listed.dedup_by(|a, b| a.owner == b.owner);
+            Ok(listed)
+        })
     }
 
     /// Describes an owner's current or last transaction.
@@ -152,7 +149,10 @@ impl Admin {
             owner: Some(owner.message()),
         };
         let key = owner.coordinator_key();
-        let answer = ask_coordinator!(self, key, describe_transaction, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Coordinator(key, Repeat::Safe), &request)
+            .await?;
         Ok(answer.transaction.unwrap_or_default().into())
     }
 
@@ -172,7 +172,11 @@ impl Admin {
             }),
         };
         let key = transaction.owner.coordinator_key();
-        Ok(ask_coordinator!(self, key, abort_transaction, request, Repeat::Unsafe)?.aborted)
+        Ok(self
+            .cluster
+            .call(Route::Coordinator(key, Repeat::Unsafe), &request)
+            .await?
+            .aborted)
     }
 }
 

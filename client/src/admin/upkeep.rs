@@ -1,11 +1,11 @@
 //! Balancing the cluster, and preparing brokers for a stop.
 
 use highwater_proto::v1;
-use v1::upkeep_service_client::UpkeepServiceClient;
 
 use super::{Admin, PlannedMove};
 use crate::Error;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::Repeat;
+use crate::rpc::Route;
 
 /// The moves that [`Admin::balance`] has started.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,7 +64,10 @@ impl Admin {
     pub async fn check_stop(&self, brokers: &[u32]) -> Result<StopCheck, Error> {
         let broker_ids = brokers.to_vec();
         let request = v1::CheckStopRequest { broker_ids };
-        let answer = ask!(self, UpkeepServiceClient.check_stop, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         Ok(StopCheck {
             may_stop: answer.may_stop,
             obstacles: answer.obstacles,
@@ -79,13 +82,10 @@ impl Admin {
     /// `INVALID_REQUEST` if there is no such broker.
     pub async fn set_maintenance(&self, broker_id: u32, enabled: bool) -> Result<(), Error> {
         let request = v1::SetMaintenanceRequest { broker_id, enabled };
-        ask!(
-            self,
-            UpkeepServiceClient.set_maintenance,
-            request,
-            Repeat::Safe
-        )
-        .map(drop)
+        self.cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
+        Ok(())
     }
 
     /// Raises the cluster to the latest feature level, and returns that level. After that, no
@@ -95,12 +95,10 @@ impl Admin {
     /// `UNSUPPORTED` until all brokers are upgraded.
     pub async fn upgrade_cluster(&self) -> Result<u32, Error> {
         let request = v1::UpgradeClusterRequest {};
-        let response = ask!(
-            self,
-            UpkeepServiceClient.upgrade_cluster,
-            request,
-            Repeat::Safe
-        )?;
+        let response = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         Ok(response.feature_level)
     }
 
@@ -110,12 +108,10 @@ impl Admin {
     /// `INVALID_REQUEST` if there is no such broker.
     pub async fn leaderships(&self, broker_id: u32) -> Result<Leaderships, Error> {
         let request = v1::CountLeadershipsRequest { broker_id };
-        let answer = ask!(
-            self,
-            UpkeepServiceClient.count_leaderships,
-            request,
-            Repeat::Safe
-        )?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         Ok(Leaderships {
             movable: answer.movable,
             immovable: answer.immovable,
@@ -124,7 +120,10 @@ impl Admin {
 
     async fn ask_to_balance(&self, validate_only: bool) -> Result<Balancing, Error> {
         let request = v1::BalanceRequest { validate_only };
-        let answer = ask!(self, UpkeepServiceClient.balance, request, Repeat::Safe)?;
+        let answer = self
+            .cluster
+            .call(Route::Any(Repeat::Safe), &request)
+            .await?;
         Ok(Balancing {
             moves: answer.moves.into_iter().map(Into::into).collect(),
             postponed: answer.postponed,

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use highwater_proto::{BrokerId, v1};
-use v1::admin_service_client::AdminServiceClient;
 
 use crate::Admin;
 use crate::Error;
 use crate::admin::prevailing_view;
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
+use crate::cluster::Repeat;
+use crate::rpc::Route;
 
 impl Admin {
     /// What [`Admin::topic`] is made from.
@@ -21,61 +21,58 @@ impl Admin {
     }
 
     /// Asks any broker, and each partition's leader for its part.
-    pub(in crate::admin) async fn describe_with_leaders(
-        &self,
-        name: &str,
+    pub(in crate::admin) fn describe_with_leaders<'a>(
+        &'a self,
+        name: &'a str,
         needs_configs: bool,
-    ) -> Result<v1::DescribeTopicResponse, Error> {
-        let request = v1::DescribeTopicRequest {
-            name: name.to_owned(),
-            as_known_here: false,
-            needs_configs,
-        };
-        let mut topic = ask!(
-            self,
-            AdminServiceClient.describe_topic,
-            request.clone(),
-            Repeat::Safe
-        )?;
-        let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
-        let leader_here = |partition: &v1::PartitionDescription| {
-            let leads = partition.replica.as_ref()?.standing() == v1::ReplicaStanding::Leading;
-            partition.leader_broker_id.filter(|_| leads)
-        };
-        let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
-        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader_broker_id).collect();
-        let down = metadata.down.clone();
-        // The metadata is not held while waiting: each update meanwhile would copy all topics.
-        let asked = leaders.into_iter().map(move |leader| {
-            // One that counts as down may still serve reads, but gets no metadata any more.
+    ) -> BoxFuture<'a, Result<v1::DescribeTopicResponse, Error>> {
+        Box::pin(async move {
             let request = v1::DescribeTopicRequest {
-                as_known_here: metadata.down.contains(&BrokerId(leader)),
-                ..request.clone()
+                name: name.to_owned(),
+                as_known_here: false,
+                needs_configs,
             };
-            let address = metadata.address(BrokerId(leader));
-            let channel = address.and_then(|address| self.cluster.channel(address).ok());
-            async move {
-                let channel = channel?;
-                let mut client =
-                    AdminServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-                let request = self.cluster.short_request(request);
-                let described = client.describe_topic(request).await.ok()?;
-                Some((leader, described.into_inner()))
-            }
-        });
-        let mut answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        answers.retain(|(_, described)| described.topic_id == topic.topic_id);
-        for (number, partition) in topic.partitions.iter_mut().enumerate() {
-            let there = answers.iter().filter_map(|(broker, described)| {
-                Some((Some(*broker), described.partitions.get(number)?))
+            let mut topic = self
+                .cluster
+                .call(Route::Any(Repeat::Safe), &request)
+                .await?;
+            let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
+            let leader_here = |partition: &v1::PartitionDescription| {
+                let leads = partition.replica.as_ref()?.standing() == v1::ReplicaStanding::Leading;
+                partition.leader_broker_id.filter(|_| leads)
+            };
+            let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
+            let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader_broker_id).collect();
+            let down = metadata.down.clone();
+            // The metadata is not held while waiting: each update meanwhile would copy all topics.
+            let asked = leaders.into_iter().map(move |leader| {
+                // One that counts as down may still serve reads, but gets no metadata any more.
+                let request = v1::DescribeTopicRequest {
+                    as_known_here: metadata.down.contains(&BrokerId(leader)),
+                    ..request.clone()
+                };
+                let address = metadata.address(BrokerId(leader)).map(str::to_owned);
+                async move {
+                    let address = address?;
+                    let route = Route::BrokerBriefly(&address);
+                    let described = self.cluster.call(route, &request).await.ok()?;
+                    Some((leader, described))
+                }
             });
-            // Of equal views the last wins.
-            let views = there.chain([(leader_here(partition), &*partition)]);
-            if let Some(view) = prevailing_view(views, |id| !down.contains(&BrokerId(id))) {
-                *partition = view;
+            let mut answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+            answers.retain(|(_, described)| described.topic_id == topic.topic_id);
+            for (number, partition) in topic.partitions.iter_mut().enumerate() {
+                let there = answers.iter().filter_map(|(broker, described)| {
+                    Some((Some(*broker), described.partitions.get(number)?))
+                });
+                // Of equal views the last wins.
+                let views = there.chain([(leader_here(partition), &*partition)]);
+                if let Some(view) = prevailing_view(views, |id| !down.contains(&BrokerId(id))) {
+                    *partition = view;
+                }
             }
-        }
-        Ok(topic)
+            Ok(topic)
+        })
     }
 
     pub(in crate::admin) async fn describe_topic_at(
@@ -88,11 +85,9 @@ impl Admin {
             as_known_here: true,
             needs_configs: false,
         };
-        let channel = self.cluster.channel(address)?;
-        let mut client =
-            AdminServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let request = self.cluster.short_request(request);
-        Ok(client.describe_topic(request).await?.into_inner())
+        self.cluster
+            .call(Route::BrokerBriefly(address), &request)
+            .await
     }
 
     /// What [`Admin::topics`] is made from.
