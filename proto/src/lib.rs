@@ -14,6 +14,7 @@ mod re2;
 mod reason;
 mod topic_name;
 pub mod transaction;
+pub mod wire;
 
 /// Messages and services for clients, generated from `proto/highwater/v1`.
 #[allow(

@@ -1,0 +1,86 @@
+//! Maps Rust values to protobuf messages and back.
+//!
+//! [`Wire<M>`](Wire) says that a value is written as the protobuf type `M`. This module implements
+//! it for scalars, ids, durations and collections. Other types get both directions from one row of
+//! a table:
+//!
+//! | macro | Rust | protobuf |
+//! |---|---|---|
+//! | [`records!`] | struct | message |
+//! | [`variants!`] | enum with data | `oneof` |
+//! | [`enumerations!`] | enum without data | enum |
+//!
+//! A type whose message has another shape, or needs validation, implements [`Wire`] by hand.
+
+mod collections;
+mod scalars;
+mod tables;
+
+pub use collections::Pair;
+
+#[doc(inline)]
+pub use crate::{
+    __wire_enumerations as enumerations, __wire_records as records, __wire_variants as variants,
+};
+
+/// A value that is written as the protobuf type `M`. A value may have several such types.
+pub trait Wire<M>: Sized {
+    /// Converts the value to its protobuf type.
+    fn encode(&self) -> M;
+
+    /// Converts the protobuf type to a value.
+    ///
+    /// # Errors
+    /// A text that says which field is missing or malformed.
+    fn decode(message: M) -> Result<Self, String>;
+}
+
+/// A field adapter for a nested message that counts as empty if it is absent.
+pub mod or_default {
+    use super::Wire;
+
+    /// Always writes the message.
+    pub fn encode<T: Wire<M>, M>(value: &T) -> Option<M> {
+        Some(value.encode())
+    }
+
+    /// Decodes the message, or an empty message if it is absent.
+    pub fn decode<T: Wire<M>, M: Default>(message: Option<M>) -> Result<T, String> {
+        T::decode(message.unwrap_or_default())
+    }
+}
+
+/// A field adapter for an `Option` whose `None` is written as zero, empty text or empty bytes.
+pub mod zero_as_none {
+    use super::Wire;
+
+    /// Writes `None` as the default of the protobuf type.
+    pub fn encode<T: Wire<M>, M: Default>(value: &Option<T>) -> M {
+        match value {
+            Some(value) => value.encode(),
+            None => M::default(),
+        }
+    }
+
+    /// Reads the default of the protobuf type as `None`.
+    pub fn decode<T: Wire<M>, M: Default + PartialEq>(field: M) -> Result<Option<T>, String> {
+        if field == M::default() {
+            return Ok(None);
+        }
+        Ok(Some(T::decode(field)?))
+    }
+}
+
+/// A field adapter for a newtype of a crate that does not know [`Wire`], such as the offsets and
+/// terms of storage. It converts with `From`.
+pub mod newtype {
+    /// Unwraps the value.
+    pub fn encode<T: Copy + Into<M>, M>(value: &T) -> M {
+        (*value).into()
+    }
+
+    /// Wraps the field, which never fails.
+    pub fn decode<T: From<M>, M>(field: M) -> Result<T, String> {
+        Ok(field.into())
+    }
+}
