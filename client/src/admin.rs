@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use highwater_proto::{Reason, TopicId, v1};
+use highwater_proto::description::FinalBackup;
+use highwater_proto::wire::Wire;
+use highwater_proto::{ApiError, Reason, TopicId, v1};
 
 use crate::cluster::{Cluster, Repeat};
-use crate::rpc::Route;
+use crate::rpc::{Route, Rpc};
 use crate::{Error, Isolation};
 
 /// Manages topics, consumer groups and brokers. Made by [`Client::admin`](crate::Client::admin).
@@ -43,19 +45,11 @@ use crate::{Error, Isolation};
 ///   [`reset_queues`](Self::reset_queues), [`delete_queues`](Self::delete_queues),
 ///   [`group_configs`](Self::group_configs), [`alter_group_configs`](Self::alter_group_configs).
 ///   They are listed, described and deleted as consumer groups are.
-/// - Replicas: [`topology`](Self::topology), [`reassign`](Self::reassign),
-///   [`reassignments`](Self::reassignments), [`cancel_reassignments`](Self::cancel_reassignments),
-///   [`transfer_leader`](Self::transfer_leader).
-/// - Brokers: [`health`](Self::health), [`cluster`](Self::cluster),
-///   [`broker_status`](Self::broker_status),
-///   [`recommission_broker`](Self::recommission_broker), [`replace_broker`](Self::replace_broker),
-///   [`trust_clock`](Self::trust_clock).
-/// - Recovery: [`lost_partitions`](Self::lost_partitions),
-///   [`recover_partition`](Self::recover_partition), [`scrub`](Self::scrub).
-/// - Backup: [`backup_status`](Self::backup_status), [`points`](Self::points),
-///   [`request_point`](Self::request_point), [`verify_point`](Self::verify_point),
-///   [`restore`](Self::restore), [`release_hold`](Self::release_hold),
-///   [`reset_backup`](Self::reset_backup), [`prune_backup`](Self::prune_backup).
+/// - The cluster: [`health`](Self::health), [`cluster`](Self::cluster),
+///   [`broker_status`](Self::broker_status), [`topology`](Self::topology).
+///
+/// The feature `tools` adds the methods with which the command line moves replicas, maintains
+/// brokers, recovers partitions and manages the backup. Those may change in any release.
 ///
 /// Calls that only read are repeated until they succeed or the request timeout has passed. Calls
 /// that change something are repeated only if the failed attempt certainly had no effect.
@@ -73,60 +67,70 @@ impl std::fmt::Debug for Admin {
 }
 
 mod access;
+#[cfg(feature = "tools")]
 mod broker_config;
+#[cfg(feature = "tools")]
 mod clock;
 mod cluster;
+#[cfg(feature = "tools")]
 mod connections;
 mod dead_letters;
 mod group;
 mod health;
 mod leadership;
+#[cfg(feature = "tools")]
 mod moves;
 pub mod question;
 mod queue;
+#[cfg(feature = "tools")]
 mod reassignment;
 mod records;
+#[cfg(feature = "tools")]
 mod recovery;
+#[cfg(feature = "tools")]
 mod remote;
 mod requests;
+#[cfg(feature = "tools")]
 mod scrub;
+#[cfg(feature = "tools")]
 mod slow_log;
 mod topic;
 mod topic_changes;
 mod topology;
 mod transactions;
+#[cfg(feature = "tools")]
 mod upkeep;
 
 pub use access::NewUser;
+#[cfg(feature = "tools")]
 pub use broker_config::BrokerConfigValue;
-pub use cluster::{
-    BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, Finding, HealthState,
-    MissingBroker,
-};
+#[cfg(feature = "tools")]
 pub use connections::ClientConnection;
-pub use dead_letters::DeadLetter;
 pub use group::{
     CommittedOffset, CoordinatedGroups, FencedMember, GroupCommits, GroupDescription, GroupKind,
     GroupState, GroupSummary, MemberDescription, MemberState,
 };
 pub use health::{BrokerReport, ClusterHealth, GROUPS_TOPIC};
+#[cfg(feature = "tools")]
+pub use leadership::merge_topic_views;
+use leadership::prevailing_view;
+#[cfg(feature = "tools")]
 pub use moves::Moves;
-pub use queue::{GroupConfig, QueueDescription, QueueObstacle, QueueState};
-pub use reassignment::{CopyProgress, OngoingMove, PlannedMove, Reassignment};
-pub use remote::{
-    BackupStatus, FinalBackup, LostRecords, Point, Pruning, Release, Restore, RestorePlan,
-    RestoreProgress, RestoredTopic, TopicInPoint, VerifiedPoint,
-};
-pub use scrub::{DamagedRange, ScrubReport};
+pub use queue::QueueDescription;
+#[cfg(feature = "tools")]
+pub use reassignment::Reassignment;
+#[cfg(feature = "tools")]
+pub use remote::Restore;
+#[cfg(feature = "tools")]
+pub use scrub::ScrubReport;
+#[cfg(feature = "tools")]
 pub use slow_log::SlowOperation;
-pub use topic::{
-    CompactionStatus, ConfigDetails, PartitionDescription, RemoteDescription, ReplicaDescription,
-    ReplicaState, TopicDescription, TopicSummary,
-};
+pub use topic::TopicSummary;
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
 pub use transactions::{TransactionDescription, TransactionState};
-pub use upkeep::{Balancing, Leaderships, StopCheck};
+#[cfg(feature = "tools")]
+pub use upkeep::{Leaderships, StopCheck};
 
 impl Admin {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
@@ -135,6 +139,14 @@ impl Admin {
             override_owner: false,
             isolation: Isolation::Committed,
         }
+    }
+
+    pub(crate) fn call<R: Rpc>(
+        &self,
+        route: Route<'_>,
+        request: &R,
+    ) -> impl Future<Output = Result<R::Response, Error>> {
+        self.cluster.call(route, request)
     }
 
     /// Returns an admin that may also alter, extend, trim and delete topics that have the config
@@ -166,7 +178,6 @@ impl Admin {
         Box::pin(async move {
             let (name, is_made) = (topic.request.name.clone(), !topic.request.validate_only);
             let created = self
-                .cluster
                 .call(Route::Any(Repeat::Unsafe), &topic.request)
                 .await?;
             let id = TopicId::from_slice(&created.topic_id);
@@ -219,9 +230,7 @@ impl Admin {
             override_owner: self.override_owner,
             ..v1::AlterTopicRequest::default()
         };
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(())
     }
 
@@ -249,13 +258,10 @@ impl Admin {
             topic_id: id_bytes(id),
             override_owner: self.override_owner,
         };
-        let deleted = self
-            .cluster
-            .call(Route::Any(Repeat::Unsafe), &request)
-            .await?;
+        let deleted = self.call(Route::Any(Repeat::Unsafe), &request).await?;
         let id = TopicId::from_slice(&deleted.topic_id);
         self.cluster.forget_topic(name, id);
-        Ok(deleted.backup.map(Into::into))
+        decode(deleted.backup)
     }
 
     /// Increases the number of partitions of a topic to `total`. Later records of a key may go to
@@ -270,9 +276,7 @@ impl Admin {
             override_owner: self.override_owner,
             ..v1::AddPartitionsRequest::default()
         };
-        self.cluster
-            .call(Route::Any(Repeat::Unsafe), &request)
-            .await?;
+        self.call(Route::Any(Repeat::Unsafe), &request).await?;
         Ok(())
     }
 
@@ -280,6 +284,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::add_partitions`].
+    #[cfg(feature = "tools")]
     pub async fn validate_partitions(&self, name: &str, total: u32) -> Result<(), Error> {
         let request = v1::AddPartitionsRequest {
             name: name.to_owned(),
@@ -288,11 +293,19 @@ impl Admin {
             override_owner: self.override_owner,
             ..v1::AddPartitionsRequest::default()
         };
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(())
     }
+}
+
+/// Converts a part of a response to its description.
+fn decode<T: Wire<M>, M>(message: M) -> Result<T, Error> {
+    T::decode(message).map_err(malformed_response)
+}
+
+fn malformed_response(problem: String) -> Error {
+    let message = format!("this client cannot read the broker's response, upgrade it: {problem}");
+    Error::Api(ApiError::new(Reason::UnknownServerError, message))
 }
 
 fn id_bytes(id: Option<TopicId>) -> bytes::Bytes {

@@ -4,16 +4,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use highwater_proto::{Offset, v1};
-use v1::groups_service_client::GroupsServiceClient;
 
-use crate::cluster::{MAX_RESPONSE_BYTES, Repeat};
-use crate::line::Line;
+use crate::cluster::Repeat;
 use crate::rpc::Route;
 use crate::{Admin, Error};
-
-pub(crate) fn client(channel: Line) -> GroupsServiceClient<Line> {
-    GroupsServiceClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
-}
 
 /// Converts one partition's result to an error if it failed.
 pub(crate) fn of_partition(
@@ -93,7 +87,6 @@ impl Admin {
                 .collect(),
         };
         let answer = self
-            .cluster
             .call(Route::Coordinator(group, Repeat::Safe), &request)
             .await?;
         let mut results = answer.results.into_iter();
@@ -108,8 +101,7 @@ impl Admin {
         let request = v1::DeleteGroupRequest {
             group_id: group.to_owned(),
         };
-        self.cluster
-            .call(Route::Coordinator(group, Repeat::Unsafe), &request)
+        self.call(Route::Coordinator(group, Repeat::Unsafe), &request)
             .await?;
         Ok(())
     }

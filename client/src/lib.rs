@@ -48,11 +48,19 @@
 //! The client finds the leaders of partitions and follows them when they move. Every [`Error`] says
 //! whether trying again can help, and whether it is safe.
 
+// Some shared modules have parts that only `tools` exports. A build with it finds real dead code.
+#![cfg_attr(
+    not(feature = "tools"),
+    allow(dead_code, unreachable_pub, unused_imports)
+)]
+
 pub mod access;
 mod address;
 mod admin;
-#[doc(hidden)] // For our own tools.
+#[cfg(feature = "tools")]
 pub mod age;
+#[cfg(not(feature = "tools"))]
+mod age;
 mod attempt;
 mod client;
 mod cluster;
@@ -90,23 +98,16 @@ mod watch;
 
 pub use admin::question::Silence;
 pub use admin::{
-    Admin, Balancing, BrokerConfigValue, BrokerDescription, BrokerReport, BrokerState,
-    BrokerStatus, ClientConnection, ClusterDescription, ClusterHealth, CommittedOffset,
-    CompactionStatus, ConfigChanges, ConfigDetails, CoordinatedGroups, CopyProgress, CreatedTopic,
-    DamagedRange, FencedMember, Finding, GroupCommits, GroupDescription, GroupState, GroupSummary,
-    HealthState, Leaderships, MemberDescription, MemberState, MissingBroker, Moves, NewTopic,
-    OngoingMove, PartitionDescription, PartitionPlacement, PlannedMove, Reassignment,
-    RemoteDescription, ReplicaDescription, ReplicaState, ScrubReport, SlowOperation, StopCheck,
-    TopicDescription, TopicPlacement, TopicSummary, Topology, TransactionDescription,
-    TransactionState,
+    Admin, BrokerReport, ClusterHealth, CommittedOffset, ConfigChanges, CreatedTopic, FencedMember,
+    GroupCommits, GroupDescription, GroupKind, GroupState, GroupSummary, MemberDescription,
+    MemberState, NewTopic, PartitionPlacement, QueueDescription, TopicPlacement, TopicSummary,
+    Topology, TransactionDescription, TransactionState,
 };
+#[cfg(feature = "tools")]
 pub use admin::{
-    BackupStatus, FinalBackup, LostRecords, Point, Pruning, Release, Restore, RestorePlan,
-    RestoreProgress, RestoredTopic, TopicInPoint, VerifiedPoint,
+    BrokerConfigValue, ClientConnection, CoordinatedGroups, GROUPS_TOPIC, Leaderships, Moves,
+    Reassignment, Restore, ScrubReport, SlowOperation, StopCheck, merge_topic_views, question,
 };
-pub use admin::{DeadLetter, GroupConfig, GroupKind, QueueDescription, QueueObstacle, QueueState};
-#[doc(hidden)] // For our own tools.
-pub use admin::{GROUPS_TOPIC, question};
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
     Assignment, BatchConsumer, BatchEvent, ByKey, ConsumedRecord, Consumer, ConsumerBuilder,
@@ -120,8 +121,20 @@ pub use group::{
 };
 pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
+#[cfg(feature = "tools")]
+pub use highwater_proto::description::{
+    BackupStatus, Balancing, CopyProgress, DamagedRange, LostRecords, OngoingMove, PlannedMove,
+    Point, Pruning, Release, RestorePlan, RestoreProgress, RestoredTopic, TopicInPoint,
+    VerifiedPoint,
+};
+pub use highwater_proto::description::{
+    BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, CompactionStatus,
+    ConfigDetails, DeadLetter, FinalBackup, Finding, GroupConfig, HealthState, MissingBroker,
+    PartitionDescription, QueueObstacle, QueueState, RemoteDescription, ReplicaDescription,
+    ReplicaState, TopicDescription,
+};
 pub use highwater_proto::{ApiError, FindingReason, Offset, Reason, TopicId, TopicPartition};
-#[doc(hidden)] // For our own tools.
+#[cfg(feature = "tools")]
 pub use highwater_proto::{election, lag, queue::DEAD_LETTER_PREFIX, whole_name_pattern};
 pub use identity::Identity;
 pub use named_producer::NamedProducer;
@@ -130,8 +143,9 @@ pub use producer::{
     Acks, Delivery, Producer, ProducerBuilder, Record, RecordMetadata, partition_of_key,
 };
 pub use queue::{Confirmation, Job, Jobs, QueueBuilder, QueueWorker};
-#[doc(hidden)]
+#[doc(hidden)] // The streams library needs it, so it is not behind `tools`.
 pub use raw::RawClient;
+#[cfg(feature = "tools")]
 pub use recovery::{
     InterruptedTransaction, OfflinePartition, OtherReplica, RemainingReplica, SilentBroker,
     TransactionFate,

@@ -265,10 +265,7 @@ pub(crate) fn name_of(cluster_id: &[u8]) -> String {
 
 /// `host:port` of a broker.
 pub(crate) fn address_of(broker: &v1::Broker) -> String {
-    match broker.host.contains(':') {
-        true => format!("[{}]:{}", broker.host, broker.port),
-        false => format!("{}:{}", broker.host, broker.port),
-    }
+    highwater_proto::description::join_address(&broker.host, broker.port)
 }
 
 fn replicas(partitions: &[v1::PartitionMetadata]) -> Vec<Vec<BrokerId>> {

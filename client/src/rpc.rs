@@ -7,9 +7,9 @@
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 use highwater_proto::buffer_settings;
-use hyper::http::uri::PathAndQuery;
 use tonic::client::Grpc;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Response, Status};
 
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};

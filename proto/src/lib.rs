@@ -4,6 +4,7 @@
 
 pub mod batch;
 mod codec;
+pub mod description;
 pub mod election;
 mod error;
 mod finding;

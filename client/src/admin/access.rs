@@ -79,7 +79,7 @@ impl Admin {
             name: name.map(str::to_owned),
             with_keys,
         };
-        self.cluster.call(Route::Any(Repeat::Safe), &request).await
+        self.call(Route::Any(Repeat::Safe), &request).await
     }
 
     /// Creates a user.
@@ -132,7 +132,7 @@ impl Admin {
             name: name.to_owned(),
             action: action.encode(),
         };
-        decode(self.cluster.call(Route::Any(repeat), &request).await?)
+        decode(self.call(Route::Any(repeat), &request).await?)
     }
 
     /// The access rules that a filter selects. Any user may list their own.
@@ -140,10 +140,7 @@ impl Admin {
         let request = v1::DescribeRulesRequest {
             filter: Some(filter.encode()),
         };
-        let found = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        let found = self.call(Route::Any(Repeat::Safe), &request).await?;
         decode(found.rules)
     }
 
@@ -175,11 +172,8 @@ impl Admin {
     /// # Errors
     /// `LIMIT_EXCEEDED` for more than 5,000 rules.
     pub async fn alter_rules(&self, change: &RulesChange) -> Result<Outcome, Error> {
-        decode(
-            self.cluster
-                .call(Route::Any(Repeat::Unsafe), &change.encode())
-                .await?,
-        )
+        let request: v1::AlterRulesRequest = change.encode();
+        decode(self.call(Route::Any(Repeat::Unsafe), &request).await?)
     }
 
     /// What [`alter_rules`](Self::alter_rules) would remove and add.
@@ -188,11 +182,7 @@ impl Admin {
             validate_only: true,
             ..change.encode()
         };
-        decode(
-            self.cluster
-                .call(Route::Any(Repeat::Safe), &request)
-                .await?,
-        )
+        decode(self.call(Route::Any(Repeat::Safe), &request).await?)
     }
 
     /// Whether a client with the principal, groups and address of `login` may perform an operation,
@@ -211,11 +201,7 @@ impl Admin {
             resource_type: resource.kind().encode(),
             resource_name: resource.name().to_owned(),
         };
-        decode(
-            self.cluster
-                .call(Route::Any(Repeat::Safe), &request)
-                .await?,
-        )
+        decode(self.call(Route::Any(Repeat::Safe), &request).await?)
     }
 
     /// All quotas, or those that name `user` or the default user. Any user may list their own.
@@ -223,10 +209,7 @@ impl Admin {
         let request = v1::DescribeQuotasRequest {
             user: user.map(str::to_owned),
         };
-        let found = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        let found = self.call(Route::Any(Repeat::Safe), &request).await?;
         decode(found.quotas)
     }
 
@@ -235,11 +218,8 @@ impl Admin {
     /// # Errors
     /// `INVALID_REQUEST` for a limit that this kind of entity cannot have.
     pub async fn alter_quota(&self, change: &QuotaChange) -> Result<Outcome, Error> {
-        decode(
-            self.cluster
-                .call(Route::Any(Repeat::Safe), &change.encode())
-                .await?,
-        )
+        let request: v1::AlterQuotaRequest = change.encode();
+        decode(self.call(Route::Any(Repeat::Safe), &request).await?)
     }
 }
 

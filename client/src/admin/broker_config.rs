@@ -33,11 +33,7 @@ impl Admin {
     pub async fn broker_config(&self, broker: u32) -> Result<Vec<BrokerConfigValue>, Error> {
         let request = v1::DescribeBrokerConfigRequest {};
         let address = self.address_of(broker).await?;
-        let values = self
-            .cluster
-            .call(Route::Broker(&address), &request)
-            .await?
-            .values;
+        let values = self.call(Route::Broker(&address), &request).await?.values;
         let decode = |one: v1::BrokerConfigValue| BrokerConfigValue {
             key: one.key,
             value: one.value,
@@ -67,9 +63,7 @@ impl Admin {
             unset: unset.iter().map(ToString::to_string).collect(),
             validate_only: false,
         };
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(())
     }
 
@@ -80,7 +74,7 @@ impl Admin {
     pub async fn recent_log(&self, broker: u32) -> Result<Vec<String>, Error> {
         let request = v1::ReadRecentLogRequest {};
         let address = self.address_of(broker).await?;
-        let response = self.cluster.call(Route::Broker(&address), &request).await?;
+        let response = self.call(Route::Broker(&address), &request).await?;
         Ok(response.lines)
     }
 }

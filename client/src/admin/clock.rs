@@ -17,7 +17,7 @@ impl Admin {
     pub async fn trust_clock(&self, broker: u32) -> Result<i64, Error> {
         let request = v1::TrustClockRequest {};
         let address = self.address_of(broker).await?;
-        let response = self.cluster.call(Route::Broker(&address), &request).await?;
+        let response = self.call(Route::Broker(&address), &request).await?;
         Ok(response.time_ms)
     }
 }

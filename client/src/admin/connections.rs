@@ -44,7 +44,7 @@ impl Admin {
         loop {
             let after_id = all.last().map_or(0, |last| last.id);
             let request = v1::ListConnectionsRequest { after_id };
-            let page = self.cluster.call(Route::Broker(&address), &request).await?;
+            let page = self.call(Route::Broker(&address), &request).await?;
             all.extend(page.connections.into_iter().map(decode));
             if !page.has_more {
                 return Ok(all);

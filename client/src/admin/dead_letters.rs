@@ -2,27 +2,13 @@
 
 use std::ops::{Bound, RangeBounds};
 
+use highwater_proto::description::DeadLetter;
 use highwater_proto::v1;
 
-use super::Admin;
+use super::{Admin, decode};
 use crate::Error;
 use crate::groups::named;
 use crate::rpc::Route;
-
-/// A record that a queue has given up, from [`Admin::dead_letters`]. The record itself is still in
-/// its partition, where a consumer can read it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DeadLetter {
-    /// The offset of the record.
-    pub offset: u64,
-    /// How often it was delivered.
-    pub delivery_count: u32,
-    /// Why it was given up.
-    pub reason: String,
-    /// When, to the minute, in milliseconds since the Unix epoch; 0 if that is not known.
-    pub timestamp_ms: i64,
-}
 
 impl Admin {
     /// The last `most` dead letters that a share group keeps in a partition, in the order of their
@@ -47,16 +33,11 @@ impl Admin {
                 before_offset: letters.last().map(|letter| letter.offset),
                 max_letters: u32::try_from(most - letters.len()).unwrap_or(u32::MAX),
             };
-            let page = self.cluster.call(route, &request).await?;
+            let page = self.call(route, &request).await?;
             if page.letters.is_empty() {
                 break;
             }
-            letters.extend(page.letters.into_iter().map(|letter| DeadLetter {
-                offset: letter.offset,
-                delivery_count: letter.delivery_count,
-                reason: letter.reason,
-                timestamp_ms: letter.timestamp_ms,
-            }));
+            letters.append(&mut decode(page.letters)?);
         }
         letters.reverse();
         Ok(letters)
@@ -105,7 +86,7 @@ impl Admin {
         let route = Route::Leader(topic, partition);
         let mut count = 0;
         loop {
-            let answer = self.cluster.call(route, &request).await?;
+            let answer = self.call(route, &request).await?;
             count += answer.count;
             match answer.next_offset {
                 Some(next) => request.start_offset = next,

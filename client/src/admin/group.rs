@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::description::BrokerDescription;
 use highwater_proto::{Offset, v1};
 
-use super::{Admin, BrokerDescription};
+use super::Admin;
 use crate::groups::of_partition;
 use crate::rpc::Route;
 use crate::{Error, GroupPartition};
@@ -224,9 +225,10 @@ impl Admin {
     ///
     /// # Errors
     /// The broker cannot be reached.
+    #[cfg(feature = "tools")]
     pub async fn groups_on(&self, broker: &BrokerDescription) -> Result<CoordinatedGroups, Error> {
         let route = Route::Broker(&broker.address);
-        let answer = self.cluster.call(route, &v1::ListGroupsRequest {}).await?;
+        let answer = self.call(route, &v1::ListGroupsRequest {}).await?;
         Ok(CoordinatedGroups {
             groups: answer.groups.into_iter().map(Into::into).collect(),
             other_coordinators: answer.elsewhere.iter().map(|one| one.coordinator).collect(),

@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
+use highwater_proto::description::{BrokerDescription, BrokerStatus, Finding, HealthState};
 use highwater_proto::election::Election;
 use highwater_proto::{FindingReason, TopicPartition};
 use tokio::time::timeout;
 
 use super::question::{self, Silence, as_others_see_it};
-use super::{
-    Admin, BrokerDescription, BrokerStatus, Finding, HealthState, Topology, prevailing_view,
-};
+use super::{Admin, Topology, prevailing_view};
 use crate::Error;
 
 /// The internal topic whose partitions are the coordinators of consumer groups.
@@ -67,8 +66,8 @@ impl Admin {
     /// No broker can be reached; `CLUSTER_AUTHORIZATION_FAILED`.
     pub fn health(&self) -> BoxFuture<'_, Result<ClusterHealth, Error>> {
         Box::pin(async move {
-            let topology = match timeout(CONTROLLER_PATIENCE, self.linearizable_topology(&[])).await
-            {
+            let newest = timeout(CONTROLLER_PATIENCE, self.linearizable_topology(&[]));
+            let topology = match newest.await {
                 Ok(Ok(topology)) => topology,
                 _ => self.topology(&[]).await?,
             };
@@ -288,7 +287,10 @@ mod tests {
             }],
             ..Default::default()
         };
-        let statuses = [Ok(status.into()), Err(Silence::Mute)];
+        let statuses = [
+            Ok(crate::admin::decode(status).unwrap()),
+            Err(Silence::Mute),
+        ];
         let reports = known.brokers.iter().cloned().zip(statuses);
         let reports = reports.map(|(broker, status)| BrokerReport { broker, status });
         let reports = reports.collect();

@@ -1,8 +1,9 @@
 //! Whose view of a partition wins when brokers disagree.
 
-use highwater_proto::{ApiError, Reason, v1};
+use highwater_proto::description::{PartitionDescription, TopicDescription};
+use highwater_proto::{ApiError, Reason};
 
-use super::{PartitionDescription, PartitionPlacement};
+use super::PartitionPlacement;
 
 /// What one broker says of a partition.
 pub(super) trait PartitionView: Clone {
@@ -51,23 +52,25 @@ pub(super) fn prevailing_view<'a, View: PartitionView + 'a>(
     })
 }
 
-impl PartitionView for v1::PartitionDescription {
-    fn leader(&self) -> Option<u32> {
-        self.leader_broker_id
+/// Joins the responses of [`Admin::topic_on`](crate::Admin::topic_on), each with the id of its
+/// broker, by the rule of [`Admin::topic`](crate::Admin::topic). `is_up` tells whether the cluster
+/// hears from a broker that did not respond. `None` without a response.
+#[must_use]
+#[cfg(feature = "tools")]
+pub fn merge_topic_views(
+    answers: &[(u32, &TopicDescription)],
+    is_up: impl Fn(u32) -> bool,
+) -> Option<TopicDescription> {
+    let topics = answers.iter().map(|(_, topic)| *topic);
+    let mut merged = topics.max_by_key(|topic| topic.partitions.len())?.clone();
+    let id = merged.id;
+    for (number, partition) in merged.partitions.iter_mut().enumerate() {
+        let views = answers.iter().filter(|(_, topic)| topic.id == id);
+        let views = views
+            .filter_map(|(broker, topic)| Some((Some(*broker), topic.partitions.get(number)?)));
+        *partition = prevailing_view(views, &is_up)?;
     }
-
-    fn epoch(&self) -> u64 {
-        self.leader_epoch
-    }
-
-    fn end(&self) -> u64 {
-        self.high_watermark
-    }
-
-    fn clear_leader(&mut self, why: ApiError) {
-        (self.leader_broker_id, self.error) = (None, Some(why.into()));
-        self.in_sync_broker_ids.clear();
-    }
+    Some(merged)
 }
 
 impl PartitionView for PartitionDescription {
@@ -109,6 +112,8 @@ impl PartitionView for PartitionPlacement {
 
 #[cfg(test)]
 mod tests {
+    use highwater_proto::Offset;
+
     use super::*;
 
     /// A broker, the leader that it names, the epoch, and the end of its replica.
@@ -116,14 +121,14 @@ mod tests {
 
     /// Broker 3 is down.
     fn prevailing(said: &[Said]) -> Option<PartitionDescription> {
-        let view = |&(broker, leader_broker_id, leader_epoch, high_watermark): &Said| {
-            let view = v1::PartitionDescription {
-                leader_broker_id,
+        let view = |&(broker, leader, leader_epoch, end): &Said| {
+            let view = PartitionDescription {
+                leader,
                 leader_epoch,
-                high_watermark,
+                end: Offset(end),
                 ..Default::default()
             };
-            (Some(broker), PartitionDescription::from(view))
+            (Some(broker), view)
         };
         let views: Vec<_> = said.iter().map(view).collect();
         let views = views.iter().map(|(broker, view)| (*broker, view));

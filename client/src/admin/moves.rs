@@ -60,9 +60,7 @@ impl Admin {
             partition: Some(named(topic, partition)),
             to_broker_id: to,
         };
-        self.cluster
-            .call(Route::Leader(topic, partition), &request)
-            .await?;
+        self.call(Route::Leader(topic, partition), &request).await?;
         Ok(())
     }
 
@@ -77,9 +75,7 @@ impl Admin {
             broker_id: broker,
             validate_only,
         };
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(())
     }
 }

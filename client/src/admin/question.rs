@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all, try_join_all};
+use highwater_proto::description::{BrokerDescription, BrokerStatus};
 use highwater_proto::election::Election;
 use highwater_proto::v1;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{Admin, BrokerDescription, BrokerReport, BrokerStatus};
+use super::{Admin, BrokerReport};
 use crate::age::span_of;
 use crate::{Error, Reason, TopicPartition, recovery};
 
@@ -226,7 +227,7 @@ mod tests {
             unheard_ms,
             cause: cause.to_owned(),
         });
-        DescribeClusterResponse {
+        let status = DescribeClusterResponse {
             broker_id,
             brokers: vec![Broker {
                 broker_id: 2,
@@ -235,8 +236,8 @@ mod tests {
             }],
             missing: missing.into_iter().collect(),
             ..DescribeClusterResponse::default()
-        }
-        .into()
+        };
+        crate::admin::decode(status).unwrap()
     }
 
     #[test]
@@ -304,7 +305,8 @@ mod tests {
             port: port.into(),
             ..Broker::default()
         };
+        let broker: BrokerDescription = crate::admin::decode(broker).unwrap();
         let never = std::future::pending::<Result<(), Error>>();
-        assert_eq!(ask(&broker.into(), never).await, Err(Silence::Mute));
+        assert_eq!(ask(&broker, never).await, Err(Silence::Mute));
     }
 }

@@ -1,8 +1,9 @@
 //! The queues of share groups, and the configs of groups.
 
-use highwater_proto::{Offset, lag, v1};
+use highwater_proto::description::{GroupConfig, QueueState};
+use highwater_proto::{Offset, v1};
 
-use super::Admin;
+use super::{Admin, decode};
 use crate::Error;
 use crate::cluster::Repeat;
 use crate::groups::named;
@@ -21,105 +22,6 @@ pub struct QueueDescription {
     pub state: Result<Option<QueueState>, Error>,
 }
 
-/// Where a queue stands. `lost`, `accepted`, `rejected` and `exhausted` count from its last reset.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct QueueState {
-    /// The first offset that is not done.
-    pub start_offset: u64,
-    /// The first offset that was never looked at.
-    pub next_offset: u64,
-    /// Records that can be delivered. All offsets from `next_offset` to the end count as such.
-    pub available: u64,
-    /// Records that a worker holds.
-    pub locked: u64,
-    /// Records that wait for their back-off or due time, or for the end of an open transaction.
-    pub waiting: u64,
-    /// Records that wait for an earlier one of their key.
-    pub blocked: u64,
-    /// Records that wait for their copy to the dead-letter topic.
-    pub dead: u64,
-    /// Dead letters that the queue keeps until they are replayed or discarded. They are not part of
-    /// its [`lag`](Self::lag).
-    pub dead_letters: u64,
-    /// The offset at which the queue was opened or last reset. It has skipped earlier records.
-    pub initial_offset: u64,
-    /// Offsets that retention or a trim has removed before they were done.
-    pub lost: u64,
-    /// Records that were accepted.
-    pub accepted: u64,
-    /// Records that were rejected.
-    pub rejected: u64,
-    /// Records that reached the delivery limit.
-    pub exhausted: u64,
-    /// The timestamp of the oldest record that is not done, in milliseconds since the Unix epoch.
-    /// `None` if there is none, or it is not on the leader's disk.
-    pub oldest_timestamp_ms: Option<i64>,
-    /// How often that record was delivered.
-    pub oldest_delivery_count: u32,
-    /// What keeps records from being delivered.
-    pub obstacle: Option<QueueObstacle>,
-    /// With [`QueueObstacle::KeyBlocked`], the record that the first blocked one waits for.
-    pub blocking_offset: u64,
-    /// When the next waiting record is due, in milliseconds since the Unix epoch.
-    pub next_due_ms: Option<i64>,
-    /// Why dead letters cannot be written.
-    pub dead_letter_error: Option<String>,
-    /// Whether it leaves out the records of open and aborted transactions.
-    pub reads_committed: bool,
-    /// The epoch of the leader that answered.
-    pub leader_epoch: u64,
-}
-
-/// What keeps the records of a queue from being delivered or finished.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum QueueObstacle {
-    /// Workers hold `share.partition.max.record.locks` records.
-    LocksFull,
-    /// It has too many unfinished records to look at further ones.
-    QueueFull,
-    /// Records wait for an earlier one of their key.
-    KeyBlocked,
-    /// Records wait for their back-off or due time.
-    BackingOff,
-    /// Dead letters cannot be written.
-    DeadLetterBlocked,
-    /// The broker named an obstacle that this version of the client does not know.
-    Unknown,
-}
-
-/// A config of a group, from [`Admin::group_configs`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct GroupConfig {
-    /// Its name, such as `share.delivery.count.limit`.
-    pub name: String,
-    /// Its value. Empty for `share.auto.offset.reset`, `share.isolation.level` and
-    /// `queue.retry.backoff.ms` unless they are set: their defaults depend on
-    /// [`GroupDescription::is_native`](crate::GroupDescription::is_native).
-    pub value: String,
-    /// Whether the group sets it. Otherwise it has its default.
-    pub is_set: bool,
-    /// What it means.
-    pub help: String,
-}
-
-impl QueueState {
-    /// Number of records that are not done.
-    #[must_use]
-    pub fn lag(&self) -> u64 {
-        lag::of_queue(&v1::QueueState {
-            available: self.available,
-            locked: self.locked,
-            waiting: self.waiting,
-            blocked: self.blocked,
-            dead: self.dead,
-            ..v1::QueueState::default()
-        })
-    }
-}
-
 impl Admin {
     /// The queues of a share group, by topic and partition. Topics that the user may not describe
     /// are left out.
@@ -131,10 +33,9 @@ impl Admin {
             group_id: group.to_owned(),
         };
         let answer = self
-            .cluster
             .call(Route::Coordinator(group, Repeat::Safe), &request)
             .await?;
-        Ok(answer.queues.into_iter().map(description).collect())
+        descriptions(answer.queues)
     }
 
     /// Lets queues (topic, partition, offset) of a share group without members begin again, and
@@ -159,8 +60,7 @@ impl Admin {
             group_id: group.to_owned(),
             queues: resets.collect(),
         };
-        self.cluster
-            .call(Route::Coordinator(group, Repeat::Unsafe), &request)
+        self.call(Route::Coordinator(group, Repeat::Unsafe), &request)
             .await?;
         Ok(())
     }
@@ -174,8 +74,7 @@ impl Admin {
             group_id: group.to_owned(),
             topics: topics.iter().map(|&topic| topic.to_owned()).collect(),
         };
-        self.cluster
-            .call(Route::Coordinator(group, Repeat::Safe), &request)
+        self.call(Route::Coordinator(group, Repeat::Safe), &request)
             .await?;
         Ok(())
     }
@@ -188,10 +87,8 @@ impl Admin {
         let request = v1::DescribeGroupConfigsRequest {
             group_id: group.to_owned(),
         };
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await
-            .map(configs)
+        let response = self.call(Route::Any(Repeat::Safe), &request).await?;
+        decode(response.configs)
     }
 
     /// Sets configs (name, value) of a group and returns others to their defaults, all or none.
@@ -213,6 +110,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::alter_group_configs`].
+    #[cfg(feature = "tools")]
     pub async fn validate_group_configs(
         &self,
         group: &str,
@@ -230,10 +128,8 @@ impl Admin {
         &self,
         request: v1::AlterGroupConfigsRequest,
     ) -> Result<Vec<GroupConfig>, Error> {
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await
-            .map(configs)
+        let response = self.call(Route::Any(Repeat::Safe), &request).await?;
+        decode(response.configs)
     }
 }
 
@@ -248,61 +144,18 @@ fn alteration(group: &str, set: &[(&str, &str)], unset: &[&str]) -> v1::AlterGro
     }
 }
 
-fn configs(answer: v1::GroupConfigs) -> Vec<GroupConfig> {
-    let config = |config: v1::GroupConfig| GroupConfig {
-        name: config.name,
-        value: config.value,
-        is_set: config.is_set,
-        help: config.help,
-    };
-    answer.configs.into_iter().map(config).collect()
-}
-
-fn description(queue: v1::QueueDescription) -> QueueDescription {
-    let place = queue.partition.unwrap_or_default();
-    QueueDescription {
-        topic: place.topic,
-        partition: place.partition,
-        state: match queue.error {
-            Some(error) => Err(Error::Api(error.into())),
-            None => Ok(queue.state.map(QueueState::from)),
-        },
+fn descriptions(queues: Vec<v1::QueueDescription>) -> Result<Vec<QueueDescription>, Error> {
+    let mut descriptions = Vec::new();
+    for queue in queues {
+        let place = queue.partition.unwrap_or_default();
+        descriptions.push(QueueDescription {
+            topic: place.topic,
+            partition: place.partition,
+            state: match queue.error {
+                Some(error) => Err(Error::Api(error.into())),
+                None => Ok(decode(queue.state)?),
+            },
+        });
     }
-}
-
-impl From<v1::QueueState> for QueueState {
-    fn from(state: v1::QueueState) -> Self {
-        let obstacle = match v1::QueueObstacle::try_from(state.obstacle) {
-            Ok(v1::QueueObstacle::Unspecified) => None,
-            Ok(v1::QueueObstacle::LocksFull) => Some(QueueObstacle::LocksFull),
-            Ok(v1::QueueObstacle::QueueFull) => Some(QueueObstacle::QueueFull),
-            Ok(v1::QueueObstacle::KeyBlocked) => Some(QueueObstacle::KeyBlocked),
-            Ok(v1::QueueObstacle::BackingOff) => Some(QueueObstacle::BackingOff),
-            Ok(v1::QueueObstacle::DeadLetterBlocked) => Some(QueueObstacle::DeadLetterBlocked),
-            Err(_) => Some(QueueObstacle::Unknown),
-        };
-        Self {
-            start_offset: state.start_offset,
-            next_offset: state.next_offset,
-            available: state.available,
-            locked: state.locked,
-            waiting: state.waiting,
-            blocked: state.blocked,
-            dead: state.dead,
-            dead_letters: state.dead_letters,
-            initial_offset: state.initial_offset,
-            lost: state.lost,
-            accepted: state.accepted,
-            rejected: state.rejected,
-            exhausted: state.exhausted,
-            oldest_timestamp_ms: state.oldest_timestamp_ms,
-            oldest_delivery_count: state.oldest_delivery_count,
-            obstacle,
-            blocking_offset: state.blocking_offset,
-            next_due_ms: state.next_due_ms,
-            dead_letter_error: Some(state.dead_letter_error).filter(|text| !text.is_empty()),
-            reads_committed: state.reads_committed,
-            leader_epoch: state.leader_epoch,
-        }
-    }
+    Ok(descriptions)
 }

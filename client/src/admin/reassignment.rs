@@ -1,8 +1,9 @@
 //! Starting, watching and cancelling moves of replicas.
 
+use highwater_proto::description::{BrokerDescription, OngoingMove, PlannedMove};
 use highwater_proto::v1;
 
-use super::{Admin, BrokerDescription, Moves};
+use super::{Admin, Moves, decode};
 use crate::Error;
 use crate::cluster::Repeat;
 use crate::rpc::Route;
@@ -70,46 +71,6 @@ impl From<Moves> for Reassignment {
     }
 }
 
-/// The move of one partition that a call started, checked or cancelled.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct PlannedMove {
-    /// Name of the topic.
-    pub topic: String,
-    /// Number of the partition.
-    pub partition: u32,
-    /// Ids of the brokers with a replica before the move, the preferred leader first.
-    pub from: Vec<u32>,
-    /// Ids of the brokers with a replica after the move.
-    pub to: Vec<u32>,
-}
-
-/// A move that is not complete, from [`Admin::reassignments`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct OngoingMove {
-    /// Which partition moves, and where to.
-    pub plan: PlannedMove,
-    /// Ids of the brokers that get a new replica, even in place of one that they have.
-    pub adding: Vec<u32>,
-    /// Ids of the brokers whose replica is removed.
-    pub removing: Vec<u32>,
-    /// Whether the move is being undone.
-    pub is_cancelled: bool,
-    /// The progress of the new replicas. `None` if the partition's leader did not answer.
-    pub progress: Option<CopyProgress>,
-}
-
-/// How much of a log the slowest new replica has. An entry is about one batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct CopyProgress {
-    /// Entries that the replica has.
-    pub entries_copied: u64,
-    /// Entries that the partition has.
-    pub entries: u64,
-}
-
 impl Admin {
     /// Starts to move replicas, and returns the moves; partitions that need none are left out. The
     /// moves continue after the call: [`Admin::reassignments`] lists those that are not complete.
@@ -130,22 +91,16 @@ impl Admin {
                 } else {
                     Repeat::Unsafe
                 };
-                self.cluster.call(Route::Any(repeat), &request).await?.moves
+                self.call(Route::Any(repeat), &request).await?.moves
             }
             Request::ReplicationFactor(request) => {
-                self.cluster
-                    .call(Route::Any(Repeat::Safe), &request)
-                    .await?
-                    .moves
+                self.call(Route::Any(Repeat::Safe), &request).await?.moves
             }
             Request::Decommission(request) => {
-                self.cluster
-                    .call(Route::Any(Repeat::Safe), &request)
-                    .await?
-                    .moves
+                self.call(Route::Any(Repeat::Safe), &request).await?.moves
             }
         };
-        Ok(convert(moves))
+        decode(moves)
     }
 
     /// Lists the moves that are not complete, of one topic or of all.
@@ -153,7 +108,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
     pub async fn reassignments(&self, topic: Option<&str>) -> Result<Vec<OngoingMove>, Error> {
-        self.moves(topic).await.map(convert)
+        decode(self.moves(topic).await?)
     }
 
     /// Lists the moves as one broker knows them, of one topic or of all. It needs no controller.
@@ -171,7 +126,7 @@ impl Admin {
             as_known_here: true,
         };
         let route = Route::BrokerBriefly(&broker.address);
-        Ok(convert(self.cluster.call(route, &request).await?.moves))
+        decode(self.call(route, &request).await?.moves)
     }
 
     /// Cancels moves and restores the previous replicas: of one partition, of a topic, or all. A
@@ -189,11 +144,8 @@ impl Admin {
             topic: topic.unwrap_or_default().to_owned(),
             partition,
         };
-        let answer = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
-        Ok(convert(answer.moves))
+        let answer = self.call(Route::Any(Repeat::Safe), &request).await?;
+        decode(answer.moves)
     }
 
     /// Cancels the decommissioning of a broker, and the moves that it started.
@@ -202,46 +154,7 @@ impl Admin {
     /// `POLICY_VIOLATION` if the broker is not being decommissioned.
     pub async fn recommission_broker(&self, broker: u32) -> Result<Vec<PlannedMove>, Error> {
         let request = v1::CancelDecommissionRequest { broker_id: broker };
-        let answer = self
-            .cluster
-            .call(Route::Any(Repeat::Unsafe), &request)
-            .await?;
-        Ok(convert(answer.moves))
-    }
-}
-
-fn convert<Message, Own: From<Message>>(moves: Vec<Message>) -> Vec<Own> {
-    moves.into_iter().map(Own::from).collect()
-}
-
-impl From<v1::PlannedMove> for PlannedMove {
-    fn from(planned: v1::PlannedMove) -> Self {
-        Self {
-            topic: planned.topic,
-            partition: planned.partition,
-            from: planned.from_broker_ids,
-            to: planned.to_broker_ids,
-        }
-    }
-}
-
-impl From<v1::Move> for OngoingMove {
-    fn from(ongoing: v1::Move) -> Self {
-        Self {
-            plan: PlannedMove {
-                topic: ongoing.topic,
-                partition: ongoing.partition,
-                from: ongoing.from_broker_ids,
-                to: ongoing.to_broker_ids,
-            },
-            adding: ongoing.adding_broker_ids,
-            removing: ongoing.removing_broker_ids,
-            is_cancelled: ongoing.is_cancelled,
-            progress: ongoing.progress.map(|progress| CopyProgress {
-                // A replica may have entries that are not committed yet.
-                entries_copied: progress.entries_copied.min(progress.entries),
-                entries: progress.entries,
-            }),
-        }
+        let answer = self.call(Route::Any(Repeat::Unsafe), &request).await?;
+        decode(answer.moves)
     }
 }

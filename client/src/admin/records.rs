@@ -98,7 +98,7 @@ impl Admin {
     ///
     /// # Errors
     /// `TOPIC_AUTHORIZATION_FAILED`, or the topic's metadata is not available.
-    #[doc(hidden)] // For our own tools.
+    #[cfg(feature = "tools")]
     pub async fn check_may_read(&self, topic: &str) -> Result<(), Error> {
         crate::RawClient::check_may_read(&self.cluster, topic).await
     }
@@ -109,6 +109,7 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, or the partition's leader cannot be reached. A broker of 0.1.2
     /// answers with `INVALID_REQUEST`.
+    #[cfg(feature = "tools")]
     pub async fn end_of_older(
         &self,
         topic: &str,

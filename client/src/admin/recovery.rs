@@ -66,9 +66,7 @@ impl Admin {
             Error::Api(ApiError::new(Reason::InvalidRequest, message))
         })?;
         let address = metadata::address_of(holder);
-        self.cluster
-            .call(Route::Broker(&address), &lost.request)
-            .await?;
+        self.call(Route::Broker(&address), &lost.request).await?;
         Ok(())
     }
 }

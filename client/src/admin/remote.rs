@@ -1,177 +1,19 @@
 //! The cluster's backup in object storage: its points, and restores from them.
 
-use std::time::Duration;
-
+use highwater_proto::description::{
+    BackupStatus, Point, Pruning, Release, RestorePlan, VerifiedPoint,
+};
 use highwater_proto::{Reason, v1};
 
-use super::Admin;
+use super::{Admin, decode};
 use crate::Error;
 use crate::cluster::Repeat;
 use crate::rpc::Route;
-
-/// A picture of a cluster in its bucket.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Point {
-    /// The cluster that took it.
-    pub cluster_id: String,
-    /// Its number. Later points have higher ones.
-    pub number: u64,
-    /// It has what was acknowledged before this time, in milliseconds since 1970.
-    pub time_ms: i64,
-    /// Whether it has all partitions and groups as of that time, with transactions whole, and the
-    /// bucket is not known to have lost any of its objects.
-    pub is_exact: bool,
-    /// Why it is not exact, for people. Empty in a [`BackupStatus`].
-    pub flaws: Vec<String>,
-    /// What it has of the topic that [`Admin::points_with_topic`] asks for.
-    pub topic: Option<TopicInPoint>,
-}
-
-/// What a point has of a topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TopicInPoint {
-    /// The topic's UUID. A topic that was deleted and created again has another one.
-    pub topic_id: String,
-    /// The offsets from the start to the end of each partition, summed up.
-    pub records: u64,
-}
-
-/// The backup that was taken before a topic was deleted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct FinalBackup {
-    /// The newest point, if it has the topic.
-    pub point: Option<u64>,
-    /// Why the backup failed, for people.
-    pub failure: Option<String>,
-    /// Partitions, each with the offsets that the point lacks. If the point cannot be read, all
-    /// records count as such.
-    pub unsaved: Vec<(u32, std::ops::Range<u64>)>,
-}
-
-/// What [`Admin::prune_backup`] gives up.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Pruning {
-    /// How many points.
-    pub dropped_points: u64,
-    /// The deleted topics, by name, or by UUID if no point that stays has them.
-    pub topics: Vec<String>,
-}
-
-/// The state of the backup, from [`Admin::backup_status`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct BackupStatus {
-    /// The `remote.url` of the broker that answered; empty if it has none.
-    pub url: String,
-    /// Whether the cluster uses its bucket. It begins to with its first topic that is uploaded.
-    pub is_in_use: bool,
-    /// The time from one point to the next.
-    pub point_interval: Duration,
-    /// The points that are kept, the oldest first.
-    pub points: Vec<Point>,
-    /// Why nothing is deleted from the bucket: `upgrade`, `recovery`, `new_cluster_id`, `restore`
-    /// or `trial`.
-    pub hold: Option<String>,
-    /// The topics that were restored and are in no exact point yet.
-    pub restores: Vec<RestoreProgress>,
-}
-
-/// How far the restore of a topic is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestoreProgress {
-    /// The topic; [`GROUPS_TOPIC`](crate::GROUPS_TOPIC) stands for the groups.
-    pub topic: String,
-    /// The number of the point.
-    pub point: u64,
-    /// Its partitions in the point.
-    pub partitions: u32,
-    /// Those of them that have a leader.
-    pub ready_partitions: u32,
-}
-
-/// What [`Admin::verify_point`] has checked.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct VerifiedPoint {
-    /// The point.
-    pub point: Point,
-    /// Its objects with records.
-    pub objects: u64,
-    /// Their bytes.
-    pub bytes: u64,
-    /// Those that are absent or damaged.
-    pub lost: Vec<LostRecords>,
-}
-
-/// An object that a point names and the bucket lacks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct LostRecords {
-    /// Topic.
-    pub topic: String,
-    /// Partition.
-    pub partition: u32,
-    /// The offsets in the object.
-    pub offsets: std::ops::Range<u64>,
-    /// Its path in the bucket.
-    pub path: String,
-    /// What was found, for a person.
-    pub reason: String,
-}
 
 /// What [`Admin::restore`] is to bring back.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct Restore(v1::RestoreRequest);
-
-/// A restore that has begun, or could.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestorePlan {
-    /// Its point.
-    pub point: Point,
-    /// Its topics, by name.
-    pub topics: Vec<RestoredTopic>,
-    /// What else to know before the restore, for people.
-    pub notes: Vec<String>,
-}
-
-/// A topic of a restore.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct RestoredTopic {
-    /// Its name.
-    pub name: String,
-    /// Its partitions.
-    pub partitions: u32,
-    /// Bytes of its records in the point.
-    pub bytes: u64,
-    /// Whether it was backed up. If not, it lacks records and keeps its end offsets.
-    pub is_backed_up: bool,
-    /// As [`TopicInPoint::records`].
-    pub records: u64,
-    /// In the restore of one topic: the consumer groups whose committed offsets come back with it.
-    pub groups: Vec<String>,
-    /// Likewise the share groups whose queues come back.
-    pub queues: Vec<String>,
-}
-
-/// What the end of a hold means.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Release {
-    /// As [`BackupStatus::hold`].
-    pub hold: Option<String>,
-    /// Ids of clusters, each with how many of its points are deleted then.
-    pub dropped_points: Vec<(String, u64)>,
-    /// The restored topics whose records expire by age again.
-    pub topics: Vec<String>,
-}
 
 impl Restore {
     /// All that a point of another cluster has, into this empty one.
@@ -228,35 +70,6 @@ impl Restore {
     }
 }
 
-impl From<v1::Point> for Point {
-    fn from(point: v1::Point) -> Self {
-        Self {
-            cluster_id: point.cluster_id,
-            number: point.number,
-            time_ms: point.time_ms,
-            is_exact: point.exact,
-            flaws: point.flaws,
-            topic: point.topic.map(|it| TopicInPoint {
-                topic_id: it.topic_id,
-                records: it.records,
-            }),
-        }
-    }
-}
-
-impl From<v1::FinalBackup> for FinalBackup {
-    fn from(backup: v1::FinalBackup) -> Self {
-        let unsaved = backup.unsaved.iter();
-        Self {
-            point: Some(backup.point).filter(|number| *number > 0),
-            unsaved: unsaved
-                .map(|it| (it.partition, it.start_offset..it.end_offset))
-                .collect(),
-            failure: Some(backup.failure).filter(|text| !text.is_empty()),
-        }
-    }
-}
-
 impl Admin {
     /// The bucket, the kept points, and the restores under way.
     ///
@@ -264,24 +77,8 @@ impl Admin {
     /// `UNSUPPORTED` from a broker that is too old.
     pub async fn backup_status(&self) -> Result<BackupStatus, Error> {
         let request = v1::DescribeRemoteRequest {};
-        let status = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
-        let restores = status.restores.into_iter().map(|it| RestoreProgress {
-            topic: it.topic,
-            point: it.point,
-            partitions: it.partitions,
-            ready_partitions: it.ready_partitions,
-        });
-        Ok(BackupStatus {
-            url: status.url,
-            is_in_use: status.in_use,
-            point_interval: Duration::from_millis(status.point_interval_ms),
-            points: status.points.into_iter().map(Into::into).collect(),
-            hold: Some(status.hold).filter(|hold| !hold.is_empty()),
-            restores: restores.collect(),
-        })
+        let status = self.call(Route::Any(Repeat::Safe), &request).await?;
+        decode(status)
     }
 
     /// The newest points of a cluster in the bucket, or with `None` those that this one keeps.
@@ -321,11 +118,8 @@ impl Admin {
     /// `POLICY_VIOLATION` if the cluster takes no points.
     pub async fn request_point(&self) -> Result<u64, Error> {
         let request = v1::RequestPointRequest {};
-        Ok(self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?
-            .after_number)
+        let response = self.call(Route::Any(Repeat::Safe), &request).await?;
+        Ok(response.after_number)
     }
 
     /// Checks that the bucket has the objects of a point, by default the newest of this cluster. If
@@ -352,7 +146,7 @@ impl Admin {
                 read: reads,
                 position,
             };
-            let done = self.cluster.call(Route::Any(Repeat::Safe), &request).await;
+            let done = self.call(Route::Any(Repeat::Safe), &request).await;
             let may_go_on = number.is_none() && all.point.number != 0;
             let done = match done {
                 Err(error) if may_go_on && error.reason() == Reason::PolicyViolation => {
@@ -361,17 +155,13 @@ impl Admin {
                 }
                 done => done?,
             };
-            all.point = done.point.unwrap_or_default().into();
-            (all.objects, all.bytes) = (all.objects + done.objects, all.bytes + done.bytes);
-            all.lost.extend(done.lost.into_iter().map(|it| LostRecords {
-                topic: it.topic,
-                partition: it.partition,
-                offsets: it.start_offset..it.end_offset,
-                path: it.path,
-                reason: it.reason,
-            }));
-            progress(&all);
             position = done.position;
+            let mut done: VerifiedPoint = decode(done)?;
+            all.point = done.point;
+            all.objects += done.objects;
+            all.bytes += done.bytes;
+            all.lost.append(&mut done.lost);
+            progress(&all);
             if position.is_none() {
                 return Ok(all);
             }
@@ -449,20 +239,14 @@ impl Admin {
 
     async fn ask_to_reset(&self, validate_only: bool, repeat: Repeat) -> Result<u64, Error> {
         let request = v1::ResetBackupRequest { validate_only };
-        Ok(self
-            .cluster
-            .call(Route::Any(repeat), &request)
-            .await?
-            .dropped_points)
+        let response = self.call(Route::Any(repeat), &request).await?;
+        Ok(response.dropped_points)
     }
 
     async fn ask_to_prune(&self, validate_only: bool, repeat: Repeat) -> Result<Pruning, Error> {
         let request = v1::PruneBackupRequest { validate_only };
-        let pruned = self.cluster.call(Route::Any(repeat), &request).await?;
-        Ok(Pruning {
-            dropped_points: pruned.dropped_points,
-            topics: pruned.topics,
-        })
+        let pruned = self.call(Route::Any(repeat), &request).await?;
+        decode(pruned)
     }
 
     async fn list_points(
@@ -476,11 +260,8 @@ impl Admin {
             newest_of_each,
             topic: topic.to_owned(),
         };
-        let listed = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
-        Ok(listed.points.into_iter().map(Into::into).collect())
+        let listed = self.call(Route::Any(Repeat::Safe), &request).await?;
+        decode(listed.points)
     }
 
     async fn ask_to_restore(
@@ -488,34 +269,13 @@ impl Admin {
         request: v1::RestoreRequest,
         repeat: Repeat,
     ) -> Result<RestorePlan, Error> {
-        let plan = self.cluster.call(Route::Any(repeat), &request).await?;
-        let topics = plan.topics.into_iter().map(|it| RestoredTopic {
-            name: it.name,
-            partitions: it.partitions,
-            bytes: it.bytes,
-            is_backed_up: it.backed_up,
-            records: it.records,
-            groups: it.groups,
-            queues: it.queues,
-        });
-        Ok(RestorePlan {
-            point: plan.point.unwrap_or_default().into(),
-            topics: topics.collect(),
-            notes: plan.notes,
-        })
+        let plan = self.call(Route::Any(repeat), &request).await?;
+        decode(plan)
     }
 
     async fn ask_to_release(&self, validate_only: bool, repeat: Repeat) -> Result<Release, Error> {
         let request = v1::ReleaseHoldRequest { validate_only };
-        let release = self.cluster.call(Route::Any(repeat), &request).await?;
-        let dropped = release
-            .dropped
-            .into_iter()
-            .map(|it| (it.cluster_id, it.count));
-        Ok(Release {
-            hold: Some(release.hold).filter(|hold| !hold.is_empty()),
-            dropped_points: dropped.collect(),
-            topics: release.topics,
-        })
+        let release = self.call(Route::Any(repeat), &request).await?;
+        decode(release)
     }
 }

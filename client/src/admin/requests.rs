@@ -3,5 +3,5 @@
 
 mod cluster;
 mod groups;
+#[cfg(feature = "tools")]
 mod moves;
-mod topics;

@@ -1,8 +1,9 @@
 //! Verifying what brokers have stored.
 
+use highwater_proto::description::DamagedRange;
 use highwater_proto::v1;
 
-use super::Admin;
+use super::{Admin, decode};
 use crate::Error;
 use crate::rpc::Route;
 
@@ -16,22 +17,6 @@ pub struct ScrubReport {
     pub bytes: u64,
     /// What is damaged in them. The broker repairs it from other replicas where it can.
     pub damaged: Vec<DamagedRange>,
-}
-
-/// Stored entries that one replica cannot read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct DamagedRange {
-    /// Topic.
-    pub topic: String,
-    /// Partition.
-    pub partition: u32,
-    /// The first offset.
-    pub start_offset: u64,
-    /// The offset after the last. Equal to the first if the entries hold no records.
-    pub end_offset: u64,
-    /// What was found, for a person.
-    pub reason: String,
 }
 
 impl Admin {
@@ -55,10 +40,11 @@ impl Admin {
                 partition,
                 position,
             };
-            let done = self.cluster.call(Route::Broker(&address), &request).await?;
+            let done = self.call(Route::Broker(&address), &request).await?;
             report.replicas += u64::from(done.replica_count);
             report.bytes += done.read_bytes;
-            for range in done.damaged.into_iter().map(decode) {
+            let damaged: Vec<DamagedRange> = decode(done.damaged)?;
+            for range in damaged {
                 if !report.damaged.contains(&range) {
                     report.damaged.push(range);
                 }
@@ -68,15 +54,5 @@ impl Admin {
                 return Ok(report);
             }
         }
-    }
-}
-
-fn decode(range: v1::DamagedRange) -> DamagedRange {
-    DamagedRange {
-        topic: range.topic,
-        partition: range.partition,
-        start_offset: range.start_offset,
-        end_offset: range.end_offset,
-        reason: range.reason,
     }
 }

@@ -38,7 +38,6 @@ impl Admin {
         let address = self.address_of(broker).await?;
         let request = v1::ListSlowOperationsRequest { after_id };
         let operations = self
-            .cluster
             .call(Route::Broker(&address), &request)
             .await?
             .operations;

@@ -1,8 +1,9 @@
 //! Which brokers hold and lead the partitions of topics.
 
+use highwater_proto::description::{BrokerDescription, PartitionDescription};
 use highwater_proto::{TopicId, v1};
 
-use super::{Admin, BrokerDescription, PartitionDescription, topic};
+use super::{Admin, decode};
 use crate::{Error, metadata};
 
 /// The brokers of a cluster and where its partitions are, from [`Admin::topology`].
@@ -92,7 +93,7 @@ impl TryFrom<v1::ClusterMetadata> for Topology {
     fn try_from(metadata: v1::ClusterMetadata) -> Result<Self, Error> {
         let topics = metadata.topics.into_iter().map(TopicPlacement::try_from);
         Ok(Self {
-            brokers: metadata.brokers.into_iter().map(Into::into).collect(),
+            brokers: decode(metadata.brokers)?,
             controller: metadata.controller_broker_id,
             topics: topics.collect::<Result<_, _>>()?,
             unauthorized_topics: metadata.unauthorized_topics,
@@ -106,7 +107,7 @@ impl TryFrom<v1::TopicMetadata> for TopicPlacement {
 
     fn try_from(topic: v1::TopicMetadata) -> Result<Self, Error> {
         Ok(Self {
-            id: topic::id(&topic.topic_id)?,
+            id: decode(topic.topic_id)?,
             name: topic.name,
             partitions: topic.partitions.into_iter().map(Into::into).collect(),
             max_message_bytes: topic.max_message_bytes,
@@ -133,7 +134,7 @@ impl From<PartitionPlacement> for PartitionDescription {
             leader: placed.leader,
             leader_epoch: placed.leader_epoch,
             replicas: placed.replicas,
-            ..v1::PartitionDescription::default().into()
+            ..Self::default()
         }
     }
 }

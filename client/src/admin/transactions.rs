@@ -150,7 +150,6 @@ impl Admin {
         };
         let key = owner.coordinator_key();
         let answer = self
-            .cluster
             .call(Route::Coordinator(key, Repeat::Safe), &request)
             .await?;
         Ok(answer.transaction.unwrap_or_default().into())
@@ -173,7 +172,6 @@ impl Admin {
         };
         let key = transaction.owner.coordinator_key();
         Ok(self
-            .cluster
             .call(Route::Coordinator(key, Repeat::Unsafe), &request)
             .await?
             .aborted)

@@ -1,21 +1,12 @@
 //! Balancing the cluster, and preparing brokers for a stop.
 
+use highwater_proto::description::{Balancing, PlannedMove};
 use highwater_proto::v1;
 
-use super::{Admin, PlannedMove};
+use super::{Admin, decode};
 use crate::Error;
 use crate::cluster::Repeat;
 use crate::rpc::Route;
-
-/// The moves that [`Admin::balance`] has started.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Balancing {
-    /// Those that copy records come first.
-    pub moves: Vec<PlannedMove>,
-    /// How many more are planned. A later call starts them, when there is room.
-    pub postponed: u32,
-}
 
 /// Whether brokers may stop, from [`Admin::check_stop`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,10 +55,7 @@ impl Admin {
     pub async fn check_stop(&self, brokers: &[u32]) -> Result<StopCheck, Error> {
         let broker_ids = brokers.to_vec();
         let request = v1::CheckStopRequest { broker_ids };
-        let answer = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        let answer = self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(StopCheck {
             may_stop: answer.may_stop,
             obstacles: answer.obstacles,
@@ -82,9 +70,7 @@ impl Admin {
     /// `INVALID_REQUEST` if there is no such broker.
     pub async fn set_maintenance(&self, broker_id: u32, enabled: bool) -> Result<(), Error> {
         let request = v1::SetMaintenanceRequest { broker_id, enabled };
-        self.cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(())
     }
 
@@ -95,10 +81,7 @@ impl Admin {
     /// `UNSUPPORTED` until all brokers are upgraded.
     pub async fn upgrade_cluster(&self) -> Result<u32, Error> {
         let request = v1::UpgradeClusterRequest {};
-        let response = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        let response = self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(response.feature_level)
     }
 
@@ -108,10 +91,7 @@ impl Admin {
     /// `INVALID_REQUEST` if there is no such broker.
     pub async fn leaderships(&self, broker_id: u32) -> Result<Leaderships, Error> {
         let request = v1::CountLeadershipsRequest { broker_id };
-        let answer = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
+        let answer = self.call(Route::Any(Repeat::Safe), &request).await?;
         Ok(Leaderships {
             movable: answer.movable,
             immovable: answer.immovable,
@@ -120,13 +100,7 @@ impl Admin {
 
     async fn ask_to_balance(&self, validate_only: bool) -> Result<Balancing, Error> {
         let request = v1::BalanceRequest { validate_only };
-        let answer = self
-            .cluster
-            .call(Route::Any(Repeat::Safe), &request)
-            .await?;
-        Ok(Balancing {
-            moves: answer.moves.into_iter().map(Into::into).collect(),
-            postponed: answer.postponed,
-        })
+        let answer = self.call(Route::Any(Repeat::Safe), &request).await?;
+        decode(answer)
     }
 }

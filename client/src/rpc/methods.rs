@@ -62,6 +62,7 @@ methods! {
         AddPartitions(AddPartitionsRequest) -> AddPartitionsResponse;
         TrimPartitions(TrimPartitionsRequest) -> TrimPartitionsResponse;
     }
+    #[cfg(feature = "tools")]
     ClockService {
         TrustClock(TrustClockRequest) -> TrustClockResponse;
     }
@@ -69,6 +70,7 @@ methods! {
         GetMetadata(GetMetadataRequest) -> GetMetadataResponse;
         DescribeCluster(DescribeClusterRequest) -> DescribeClusterResponse;
     }
+    #[cfg(feature = "tools")]
     ConnectionsService {
         ListConnections(ListConnectionsRequest) -> ListConnectionsResponse;
     }
@@ -82,6 +84,7 @@ methods! {
     OffsetsService {
         ListOffsets(ListOffsetsRequest) -> ListOffsetsResponse;
     }
+    #[cfg(feature = "tools")]
     PlacementService {
         MoveReplicas(MoveReplicasRequest) -> MoveReplicasResponse;
         SetReplicationFactor(SetReplicationFactorRequest) -> SetReplicationFactorResponse;
@@ -105,6 +108,7 @@ methods! {
         DescribeLeaderless(DescribeLeaderlessRequest) -> DescribeLeaderlessResponse;
         RecoverPartition(RecoverPartitionRequest) -> RecoverPartitionResponse;
     }
+    #[cfg(feature = "tools")]
     RemoteService {
         DescribeRemote(DescribeRemoteRequest) -> DescribeRemoteResponse;
         ListPoints(ListPointsRequest) -> ListPointsResponse;
@@ -128,9 +132,11 @@ methods! {
         AlterSchemaSettings(AlterSchemaSettingsRequest) -> AlterSchemaSettingsResponse;
         FinishSchemaImport(FinishSchemaImportRequest) -> FinishSchemaImportResponse;
     }
+    #[cfg(feature = "tools")]
     ScrubService {
         Scrub(ScrubRequest) -> ScrubResponse;
     }
+    #[cfg(feature = "tools")]
     SlowLogService {
         ListSlowOperations(ListSlowOperationsRequest) -> ListSlowOperationsResponse;
     }
@@ -139,6 +145,7 @@ methods! {
         DescribeTransaction(DescribeTransactionRequest) -> DescribeTransactionResponse;
         AbortTransaction(AbortTransactionRequest) -> AbortTransactionResponse;
     }
+    #[cfg(feature = "tools")]
     UpkeepService {
         Balance(BalanceRequest) -> BalanceResponse;
         CheckStop(CheckStopRequest) -> CheckStopResponse;

@@ -237,7 +237,6 @@ fn surplus(partition: &PartitionDescription, keep_bytes: i64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use highwater_proto::v1;
 
     use super::*;
 
@@ -321,15 +320,15 @@ mod tests {
 
     #[test]
     fn records_beyond_a_size_are_counted_by_their_share() {
-        let partition = PartitionDescription::from(v1::PartitionDescription {
-            log_start_offset: 10,
-            high_watermark: 110,
+        let partition = PartitionDescription {
+            start: 10.into(),
+            end: 110.into(),
             log_bytes: 1_000,
             ..Default::default()
-        });
+        };
         for (keep_bytes, records) in [(0, 100), (500, 50), (999, 1), (1_000, 0), (9_000, 0)] {
             assert_eq!(surplus(&partition, keep_bytes), records);
         }
-        assert_eq!(surplus(&v1::PartitionDescription::default().into(), 0), 0);
+        assert_eq!(surplus(&PartitionDescription::default(), 0), 0);
     }
 }

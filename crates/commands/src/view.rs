@@ -7,7 +7,7 @@ use std::future::Future;
 use futures::future::join_all;
 use highwater_client::{
     Admin, ApiError, BrokerDescription, Error, OngoingMove, Reason, TopicDescription, Topology,
-    question,
+    merge_topic_views, question,
 };
 use tokio::sync::OnceCell;
 
@@ -44,7 +44,7 @@ impl<'a> View<'a> {
         let answers = answers.await?;
         let answers: Vec<_> = answers.iter().map(|(id, topic)| (*id, topic)).collect();
         let topology = self.topology().await?;
-        if let Some(topic) = TopicDescription::merge(&answers, |id| topology.is_up(id)) {
+        if let Some(topic) = merge_topic_views(&answers, |id| topology.is_up(id)) {
             return Ok(topic);
         }
         let (reason, why) = match known_topics(admin).await.iter().any(|known| known == name) {
@@ -67,9 +67,7 @@ impl<'a> View<'a> {
         let mut moves: Vec<OngoingMove> = Vec::new();
         for seen in answers.await?.into_iter().flat_map(|(_, moves)| moves) {
             let mut known = moves.iter_mut();
-            match known.find(|one| {
-                (&one.plan.topic, one.plan.partition) == (&seen.plan.topic, seen.plan.partition)
-            }) {
+            match known.find(|one| (&one.topic, one.partition) == (&seen.topic, seen.partition)) {
                 Some(known) => known.progress = known.progress.or(seen.progress),
                 None => moves.push(seen),
             }

@@ -62,7 +62,7 @@ impl Held {
     pub(crate) fn of(partition: &PartitionDescription) -> Option<Self> {
         (partition.leader.is_some() && partition.error.is_none()).then(|| Self {
             start: partition.start.0,
-            end: partition.end_of_records.0,
+            end: partition.end_of_records().0,
             clean_offset: partition.compaction().map_or(0, |it| it.clean_offset.0),
         })
     }

@@ -10,7 +10,7 @@ use highwater_client::{
     Admin, BrokerReport, BrokerStatus, CommittedOffset, Error, Finding, FindingReason,
     GroupCommits, GroupDescription, GroupState, Offset, OngoingMove, PartitionDescription,
     PartitionPlacement, QueueDescription, Reason, ReplicaState, Silence, TopicDescription,
-    TopicPartition, Topology, TransactionDescription,
+    TopicPartition, Topology, TransactionDescription, merge_topic_views,
 };
 
 use crate::age::millis;
@@ -98,7 +98,7 @@ impl Brokers {
             .iter()
             .filter_map(|(broker, said)| Some((*broker, said.as_ref().ok()?)))
             .collect();
-        let Some(topic) = TopicDescription::merge(&answers, |id| self.topology.is_up(id)) else {
+        let Some(topic) = merge_topic_views(&answers, |id| self.topology.is_up(id)) else {
             return self.without_answers(name, said);
         };
         let min_in_sync = topic.configs.get("min.insync.replicas");
@@ -191,7 +191,7 @@ impl Brokers {
             min_in_sync: 1,
             start: newest.start.0,
             end: newest.end.0,
-            trailing_gap: newest.end.0.saturating_sub(newest.end_of_records.0),
+            trailing_gap: newest.end.0.saturating_sub(newest.end_of_records().0),
             clean_offset: newest.compaction().map_or(0, |it| it.clean_offset.0),
             evicted_below: by_leader
                 .and_then(|seen| seen.remote)
@@ -269,12 +269,12 @@ impl Brokers {
 
     fn moving(&self, topic: &str, partition: u32) -> Option<Moving> {
         let mut moves = self.moves.iter();
-        let found = moves.find(|one| one.plan.topic == topic && one.plan.partition == partition)?;
+        let found = moves.find(|one| one.topic == topic && one.partition == partition)?;
         let is_silent = |id: &u32| self.statuses.get(id).is_some_and(Result::is_err);
         let is_down = |id: &u32| is_silent(id) && !self.topology.is_up(*id);
         Some(Moving {
-            down: found.plan.to.iter().copied().filter(is_down).collect(),
-            to: found.plan.to.clone(),
+            down: found.to.iter().copied().filter(is_down).collect(),
+            to: found.to.clone(),
             copied: found
                 .progress
                 .map(|done| (done.entries_copied, done.entries)),
@@ -389,6 +389,7 @@ fn compaction(seen: &PartitionDescription) -> Option<(u64, String)> {
 #[cfg(test)]
 mod tests {
     use highwater_proto::v1;
+    use highwater_proto::wire::Wire;
 
     use super::*;
     use crate::cause::{Cause, Verdict};
@@ -428,7 +429,7 @@ mod tests {
     }
 
     fn status() -> BrokerStatus {
-        v1::DescribeClusterResponse::default().into()
+        Wire::decode(v1::DescribeClusterResponse::default()).unwrap()
     }
 
     /// What a broker says of `t` that names this leader.
@@ -444,7 +445,7 @@ mod tests {
             partitions: vec![partition],
             ..Default::default()
         };
-        topic.try_into().unwrap()
+        Wire::decode(topic).unwrap()
     }
 
     /// What the first broker says of `t`.
@@ -455,7 +456,7 @@ mod tests {
     #[test]
     fn explain_and_describe_name_the_same_leader_where_two_brokers_claim_to_lead() {
         let (deposed, elected) = (naming(1, 4), naming(2, 5));
-        let merged = TopicDescription::merge(&[(1, &deposed), (2, &elected)], |_| true);
+        let merged = merge_topic_views(&[(1, &deposed), (2, &elected)], |_| true);
         let shown = crate::view::topic::Topic::from(merged.unwrap());
         let said = Said::from([(1, Ok(deposed)), (2, Ok(elected))]);
         let facts = brokers(Ok(status())).combine("t", &said).unwrap();

@@ -223,6 +223,7 @@ fn records(count: u64) -> String {
 #[cfg(test)]
 mod tests {
     use highwater_proto::v1::{QueueObstacle as Obstacle, QueueState as State};
+    use highwater_proto::wire::Wire;
 
     use super::*;
     use crate::cause::Progress;
@@ -239,9 +240,13 @@ mod tests {
         }
     }
 
+    fn open(state: State) -> QueueFacts {
+        QueueFacts::Open(Wire::decode(state).unwrap())
+    }
+
     /// A queue with a record in each state.
     fn busy(obstacle: Obstacle) -> QueueFacts {
-        QueueFacts::Open(QueueState::from(State {
+        open(State {
             start_offset: 12,
             next_offset: 19,
             available: 1,
@@ -255,16 +260,16 @@ mod tests {
             next_due_ms: Some(NOW_MS + 3_000),
             dead_letter_error: "no such topic".to_owned(),
             ..State::default()
-        }))
+        })
     }
 
     fn finished(lost: u64) -> QueueFacts {
-        QueueFacts::Open(QueueState::from(State {
+        open(State {
             start_offset: 20,
             next_offset: 20,
             lost,
             ..State::default()
-        }))
+        })
     }
 
     fn with_member(queue: Option<&QueueFacts>) -> Verdict {
@@ -320,14 +325,14 @@ mod tests {
     #[test]
     fn skipped_and_given_up_records_are_not_called_done() {
         let ended = |initial_offset, exhausted, dead_letters| {
-            with_member(Some(&QueueFacts::Open(QueueState::from(State {
+            with_member(Some(&open(State {
                 start_offset: 20,
                 next_offset: 20,
                 initial_offset,
                 exhausted,
                 dead_letters,
                 ..State::default()
-            }))))
+            })))
         };
         assert_says(&ended(15, 0, 0), Cause::CaughtUp, "began at offset 15");
         assert_says(&ended(0, 3, 2), Cause::CaughtUp, "given up 2 records; see");

@@ -5,16 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_net::metrics::Metrics;
-use highwater_operations::{
-    AddPartitions, AlterTopic, DeleteTopic, LocalReplica, NewTopic, Ownership,
-    PartitionDescription, ReplicaStanding, TopicDescription, Topics,
-};
+use highwater_operations::{AddPartitions, AlterTopic, DeleteTopic, NewTopic, Ownership, Topics};
 use highwater_proto::v1;
+use highwater_proto::wire::Wire;
 use highwater_storage::Offset;
 use tonic::{Request, Response, Status};
 
 use super::decode::{caller, optional_topic_id, partition};
-use super::encode::{broker_ids, health_finding, item_error, millis, topic_id};
+use super::encode::{item_error, topic_id};
 
 /// The admin service.
 #[derive(Clone)]
@@ -61,7 +59,7 @@ impl Admin {
             .topics
             .describe(&caller, &name, as_known_here, needs_configs)
             .await?;
-        Ok(Response::new(topic_description(described)))
+        Ok(Response::new(described.encode()))
     }
 
     pub(crate) async fn alter_topic(
@@ -96,7 +94,7 @@ impl Admin {
         let deleted = self.topics.delete(&caller, topic, ownership).await?;
         Ok(Response::new(v1::DeleteTopicResponse {
             topic_id: topic_id(deleted.id),
-            backup: deleted.backup.map(super::remote::final_backup),
+            backup: deleted.backup.encode(),
         }))
     }
 
@@ -146,81 +144,5 @@ impl Admin {
         });
         let outcomes = outcomes.collect();
         Ok(Response::new(v1::TrimPartitionsResponse { outcomes }))
-    }
-}
-
-fn topic_description(described: TopicDescription) -> v1::DescribeTopicResponse {
-    let configs = described.configs.into_iter().map(|setting| {
-        let source = if setting.is_override {
-            v1::ConfigSource::Topic
-        } else {
-            v1::ConfigSource::Default
-        };
-        v1::TopicConfig {
-            name: setting.name.to_owned(),
-            value: setting.value,
-            source: source.into(),
-            documentation: setting.documentation.to_owned(),
-        }
-    });
-    v1::DescribeTopicResponse {
-        name: described.topic.name.clone(),
-        topic_id: topic_id(described.topic.id),
-        replication_factor: described.topic.replication_factor,
-        configs: configs.collect(),
-        partitions: described
-            .partitions
-            .into_iter()
-            .map(partition_description)
-            .collect(),
-    }
-}
-
-fn partition_description(partition: PartitionDescription) -> v1::PartitionDescription {
-    v1::PartitionDescription {
-        partition: partition.index.0,
-        leader_broker_id: partition.leader.map(|broker| broker.0),
-        leader_epoch: partition.leader_epoch,
-        replica_broker_ids: broker_ids(&partition.replicas),
-        in_sync_broker_ids: broker_ids(&partition.in_sync),
-        log_start_offset: partition.log_start.0,
-        high_watermark: partition.high_watermark.0,
-        end_of_records: partition.end_of_records.map(u64::from),
-        log_bytes: partition.log_bytes,
-        remote: partition.remote.map(|remote| v1::RemoteDescription {
-            end_offset: remote.end.0,
-            bytes: remote.bytes,
-            local_start_offset: remote.local_start.0,
-        }),
-        error: partition.error.map(Into::into),
-        replica: partition.replica.map(replica_description),
-    }
-}
-
-fn replica_description(replica: LocalReplica) -> v1::ReplicaDescription {
-    let standing = match replica.role {
-        ReplicaStanding::Starting => v1::ReplicaStanding::Starting,
-        ReplicaStanding::Leading => v1::ReplicaStanding::Leading,
-        ReplicaStanding::Opening => v1::ReplicaStanding::Opening,
-        ReplicaStanding::Following => v1::ReplicaStanding::Following,
-        ReplicaStanding::Leaderless => v1::ReplicaStanding::Leaderless,
-        ReplicaStanding::Failed => v1::ReplicaStanding::Failed,
-    };
-    v1::ReplicaDescription {
-        standing: standing.into(),
-        compaction: replica.compaction.map(|status| v1::CompactionStatus {
-            code: status.activity.code().to_owned(),
-            message: status.to_string(),
-            clean_offset: status.clean_offset.0,
-            dirty_bytes: status.dirty_bytes,
-            awaited_broker_ids: status.awaited_brokers.iter().map(|id| id.0).collect(),
-        }),
-        deletes_expired_below: replica.deletes_expired_below.0,
-        finding: replica.finding.map(health_finding),
-        high_watermark: replica.high_watermark.0,
-        last_stable_offset: replica.blocking.map(|(offset, _)| offset.0),
-        blocking_producer_id: replica.blocking.map(|(_, producer)| producer.0),
-        newest_timestamp_ms: replica.newest_timestamp_ms,
-        leaderless_ms: replica.leaderless_for.map(millis),
     }
 }

@@ -1,15 +1,14 @@
 //! Metadata and the state of the cluster.
 
 use futures::stream::BoxStream;
-use highwater_operations::{self as ops, ClusterDescription, MetadataWatch};
+use highwater_operations::{self as ops, MetadataWatch};
 use highwater_proto::v1;
+use highwater_proto::wire::Wire;
 use tonic::{Request, Response, Status};
 use v1::cluster_service_server::ClusterService;
 
 use super::decode::caller;
-use super::encode::{
-    broker_ids, broker_metadata, cluster_id, cluster_metadata, count, health_finding, health_state,
-};
+use super::encode::cluster_metadata;
 
 /// The cluster service.
 #[derive(Clone)]
@@ -47,9 +46,8 @@ impl ClusterService for Cluster {
         &self,
         request: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {
-        Ok(Response::new(cluster_description(
-            self.0.describe(&caller(&request)?)?,
-        )))
+        let status = self.0.describe(&caller(&request)?)?;
+        Ok(Response::new(status.encode()))
     }
 }
 
@@ -66,34 +64,4 @@ fn stream(watch: MetadataWatch) -> BoxStream<'static, Result<v1::WatchMetadataRe
         }
     });
     Box::pin(messages)
-}
-
-fn cluster_description(cluster: ClusterDescription) -> v1::DescribeClusterResponse {
-    let worst = cluster.findings.iter().map(|finding| finding.state).max();
-    let health = worst.map_or(v1::HealthState::Ok, health_state);
-    let missing = cluster.missing.into_iter();
-    let missing = missing.map(|missing| v1::MissingBroker {
-        broker_id: missing.broker.0,
-        unheard_ms: missing.unheard_ms,
-        cause: missing.cause,
-    });
-    v1::DescribeClusterResponse {
-        cluster_id: cluster_id(cluster.cluster_id),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        feature_level: cluster.feature_level,
-        balancing: cluster.is_balancing,
-        brokers: cluster.brokers.into_iter().map(broker_metadata).collect(),
-        controller_broker_id: cluster.controller.map(|broker| broker.0),
-        topic_count: count(cluster.topic_count),
-        partition_count: count(cluster.partition_count),
-        health: health.into(),
-        findings: cluster.findings.into_iter().map(health_finding).collect(),
-        broker_id: cluster.broker.0,
-        log_bytes: cluster.log_bytes,
-        free_bytes: cluster.free_bytes,
-        request_memory_bytes: cluster.request_memory_bytes,
-        request_memory_limit_bytes: cluster.request_memory_limit_bytes,
-        missing: missing.collect(),
-        controller_voter_broker_ids: broker_ids(&cluster.controller_voters),
-    }
 }

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use highwater_net::health::{HealthFinding, HealthState};
 use highwater_net::metrics::Metrics;
-use highwater_operations::{
-    BrokerMetadata, BrokerState, ClusterMetadata, PartitionMetadata, TopicMetadata,
-};
+use highwater_operations::{ClusterMetadata, PartitionMetadata, TopicMetadata};
+use highwater_proto::description::BrokerDescription;
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, BrokerId, TopicId, batch, v1};
 use uuid::Uuid;
 
@@ -57,48 +56,17 @@ pub(super) fn record(record: batch::Record) -> v1::Record {
     }
 }
 
-pub(super) fn health_state(state: HealthState) -> v1::HealthState {
-    match state {
-        HealthState::Warning => v1::HealthState::Warning,
-        HealthState::Critical => v1::HealthState::Critical,
-    }
-}
-
-pub(super) fn health_finding(finding: HealthFinding) -> v1::HealthFinding {
-    v1::HealthFinding {
-        state: health_state(finding.state).into(),
-        reason: finding.reason.to_string(),
-        message: finding.message,
-        since_ms: finding.since_ms,
-    }
-}
-
 pub(super) fn cluster_metadata(cluster: ClusterMetadata) -> v1::ClusterMetadata {
+    let brokers = cluster.brokers.into_iter();
+    let brokers = brokers.map(|broker| BrokerDescription::from(broker).encode());
     v1::ClusterMetadata {
         cluster_id: cluster_id(cluster.cluster_id),
-        brokers: cluster.brokers.into_iter().map(broker_metadata).collect(),
+        brokers: brokers.collect(),
         controller_broker_id: cluster.controller.map(|broker| broker.0),
         topics: cluster.topics.into_iter().map(topic_metadata).collect(),
         version: cluster.version,
         image_version: cluster.image_version,
         unauthorized_topics: cluster.unauthorized_topics,
-    }
-}
-
-pub(super) fn broker_metadata(broker: BrokerMetadata) -> v1::Broker {
-    let state = match broker.state {
-        BrokerState::Active => v1::BrokerState::Active,
-        BrokerState::Draining => v1::BrokerState::Draining,
-        BrokerState::Replaceable => v1::BrokerState::Replaceable,
-    };
-    v1::Broker {
-        broker_id: broker.id.0,
-        host: broker.host,
-        port: u32::from(broker.port),
-        rack: broker.rack.unwrap_or_default(),
-        alive: broker.is_up,
-        in_maintenance: broker.is_in_maintenance,
-        state: state.into(),
     }
 }
 

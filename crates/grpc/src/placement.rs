@@ -2,14 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use highwater_operations::{
-    self as ops, CopyProgress, Move, PartitionMove, PlannedMove, SetReplicationFactor,
-};
+use highwater_operations::{self as ops, PartitionMove, SetReplicationFactor};
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, v1};
 use tonic::{Request, Response, Status};
 
 use super::decode::{caller, optional_topic_id, partition};
-use super::encode::broker_ids;
 
 /// The placement service.
 #[derive(Clone)]
@@ -26,33 +24,6 @@ fn wanted_move(wanted: v1::PartitionMove) -> Result<PartitionMove, ApiError> {
     })
 }
 
-pub(crate) fn planned(moves: Vec<PlannedMove>) -> Vec<v1::PlannedMove> {
-    let encode = |planned: PlannedMove| v1::PlannedMove {
-        topic: planned.topic,
-        partition: planned.partition.0,
-        from_broker_ids: broker_ids(&planned.from),
-        to_broker_ids: broker_ids(&planned.to),
-    };
-    moves.into_iter().map(encode).collect()
-}
-
-fn encode_move(moving: Move) -> v1::Move {
-    let progress = |progress: CopyProgress| v1::CopyProgress {
-        entries_copied: progress.entries_copied,
-        entries: progress.entries,
-    };
-    v1::Move {
-        topic: moving.topic,
-        partition: moving.partition.0,
-        from_broker_ids: broker_ids(&moving.from),
-        to_broker_ids: broker_ids(&moving.to),
-        adding_broker_ids: broker_ids(&moving.adding),
-        removing_broker_ids: broker_ids(&moving.removing),
-        is_cancelled: moving.is_cancelled,
-        progress: moving.progress.map(progress),
-    }
-}
-
 impl Placement {
     pub(crate) async fn move_replicas(
         &self,
@@ -63,7 +34,7 @@ impl Placement {
         let moves = request.moves.into_iter().map(wanted_move);
         let moves = moves.collect::<Result<_, _>>()?;
         let moving = self.0.move_replicas(&caller, moves, request.validate_only);
-        let moves = planned(moving.await?);
+        let moves = moving.await?.encode();
         Ok(Response::new(v1::MoveReplicasResponse { moves }))
     }
 
@@ -80,7 +51,8 @@ impl Placement {
             avoid: BTreeSet::new(),
             validate_only: request.validate_only,
         };
-        let moves = planned(self.0.set_replication_factor(&caller, change).await?);
+        let planned = self.0.set_replication_factor(&caller, change).await?;
+        let moves = planned.encode();
         Ok(Response::new(v1::SetReplicationFactorResponse { moves }))
     }
 
@@ -92,7 +64,8 @@ impl Placement {
         let v1::CancelMovesRequest { topic, partition } = request.into_inner();
         let topic = (!topic.is_empty()).then_some(topic);
         let partition = partition.map(PartitionIndex);
-        let moves = planned(self.0.cancel_moves(&caller, topic, partition).await?);
+        let cancelled = self.0.cancel_moves(&caller, topic, partition).await?;
+        let moves = cancelled.encode();
         Ok(Response::new(v1::CancelMovesResponse { moves }))
     }
 
@@ -106,7 +79,7 @@ impl Placement {
             as_known_here,
         } = request.into_inner();
         let moves = self.0.moves(&caller, &topic, as_known_here).await?;
-        let moves = moves.into_iter().map(encode_move).collect();
+        let moves = moves.encode();
         Ok(Response::new(v1::ListMovesResponse { moves }))
     }
 
@@ -130,7 +103,7 @@ impl Placement {
         let request = request.into_inner();
         let broker = BrokerId(request.broker_id);
         let draining = self.0.decommission(&caller, broker, request.validate_only);
-        let moves = planned(draining.await?);
+        let moves = draining.await?.encode();
         Ok(Response::new(v1::DecommissionBrokerResponse { moves }))
     }
 
@@ -140,7 +113,7 @@ impl Placement {
     ) -> Result<Response<v1::CancelDecommissionResponse>, Status> {
         let caller = caller(&request)?;
         let broker = BrokerId(request.into_inner().broker_id);
-        let moves = planned(self.0.cancel_decommission(&caller, broker).await?);
+        let moves = self.0.cancel_decommission(&caller, broker).await?.encode();
         Ok(Response::new(v1::CancelDecommissionResponse { moves }))
     }
 

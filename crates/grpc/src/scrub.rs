@@ -1,6 +1,7 @@
 //! Scrubbing on request.
 
 use highwater_operations as ops;
+use highwater_proto::wire::Wire;
 use highwater_proto::{PartitionIndex, v1};
 use highwater_storage::{LogId, RaftIndex};
 use tonic::{Request, Response, Status};
@@ -23,17 +24,10 @@ impl Scrub {
         let partition = request.partition.map(PartitionIndex);
         let scrubbing = self.0.scrub(&caller, &request.topic, partition, position);
         let done = scrubbing.await?;
-        let damaged = done.damaged.into_iter().map(|range| v1::DamagedRange {
-            topic: range.topic,
-            partition: range.partition.0,
-            start_offset: range.offsets.start.0,
-            end_offset: range.offsets.end.0,
-            reason: range.reason,
-        });
         Ok(Response::new(v1::ScrubResponse {
             read_bytes: done.read_bytes,
             replica_count: done.replica_count,
-            damaged: damaged.collect(),
+            damaged: done.damaged.encode(),
             position: done.position.map(|(log, index)| v1::ScrubPosition {
                 replica_id: log.0,
                 index: index.0,

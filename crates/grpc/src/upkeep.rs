@@ -1,12 +1,12 @@
 //! Routine work on a cluster: balancing, maintenance and configuration.
 
 use highwater_operations as ops;
+use highwater_proto::wire::Wire;
 use highwater_proto::{BrokerId, v1};
 use tonic::{Request, Response, Status};
 
 use super::decode::caller;
 use super::encode::count;
-use super::placement::planned;
 
 /// The upkeep service.
 pub(crate) struct Upkeep(pub(crate) ops::Cluster, pub(crate) ops::Placement);
@@ -18,10 +18,7 @@ impl Upkeep {
     ) -> Result<Response<v1::BalanceResponse>, Status> {
         let (caller, dry_run) = (caller(&request)?, request.get_ref().validate_only);
         let balancing = self.1.balance(&caller, dry_run).await?;
-        Ok(Response::new(v1::BalanceResponse {
-            moves: planned(balancing.moves),
-            postponed: count(balancing.postponed),
-        }))
+        Ok(Response::new(balancing.encode()))
     }
 
     pub(crate) async fn check_stop(

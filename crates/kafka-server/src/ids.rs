@@ -12,10 +12,6 @@ pub(super) fn node_id(broker: BrokerId) -> i32 {
     i32::try_from(broker.0).unwrap_or(-1)
 }
 
-pub(super) fn node_ids(brokers: &[BrokerId]) -> Vec<i32> {
-    brokers.iter().copied().map(node_id).collect()
-}
-
 /// The cluster's id in 22 characters.
 pub(super) fn cluster_id(id: Uuid) -> String {
     URL_SAFE_NO_PAD.encode(id)

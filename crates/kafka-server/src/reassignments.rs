@@ -11,7 +11,8 @@ use highwater_kafka::messages::{
     ReassignableTopicResponse, ReplicaElectionResult,
 };
 use highwater_net::access::{Permission, Resource};
-use highwater_operations::{Cluster, Election, Move, Placement};
+use highwater_operations::{Cluster, Election, Placement};
+use highwater_proto::description::OngoingMove;
 use highwater_proto::{ApiError, BrokerId, Reason};
 
 use super::call::Call;
@@ -79,7 +80,7 @@ pub(super) async fn list(
     let outcome = placement.moves(&call.caller, "", false).await;
     let (error_code, error_message) = items::status(call, &outcome);
     let mut moves = outcome.unwrap_or_default();
-    let index = |one: &Move| one.partition.0.cast_signed();
+    let index = |one: &OngoingMove| one.partition.cast_signed();
     if let Some(topics) = request.topics {
         let mut wanted = HashMap::<_, HashSet<_>>::new();
         for topic in topics {
@@ -110,18 +111,17 @@ pub(super) async fn list(
 }
 
 /// Kafka counts by broker: a replica that is rebuilt in its place is neither added nor removed.
-fn ongoing(partition_index: i32, moving: &Move) -> OngoingPartitionReassignment {
-    let without = |all: &[BrokerId], others: &[BrokerId]| -> Vec<i32> {
+fn ongoing(partition_index: i32, moving: &OngoingMove) -> OngoingPartitionReassignment {
+    let without = |all: &[u32], others: &[u32]| -> Vec<i32> {
         all.iter()
             .filter(|id| !others.contains(id))
-            .copied()
-            .map(ids::node_id)
+            .map(|id| ids::node_id(BrokerId(*id)))
             .collect()
     };
     let removing_replicas = without(&moving.from, &moving.to);
     OngoingPartitionReassignment {
         partition_index,
-        replicas: [ids::node_ids(&moving.to), removing_replicas.clone()].concat(),
+        replicas: [without(&moving.to, &[]), removing_replicas.clone()].concat(),
         adding_replicas: without(&moving.to, &moving.from),
         removing_replicas,
     }

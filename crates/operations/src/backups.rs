@@ -19,16 +19,15 @@ use highwater_controller::backup::{Backup, BackupCommand, Damage, HoldCause, Kep
 use highwater_controller::{ClusterImage, Feature};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
+use highwater_proto::description::{
+    BackupStatus, LostRecords, Point, Release, RestoreProgress, VerifiedPoint,
+};
 use highwater_proto::{ApiError, Reason};
 use highwater_remote::Bucket;
 use tracing::warn;
 use uuid::Uuid;
 
-pub use self::deletion::FinalBackup;
-pub use self::give_up::Pruning;
-pub use self::history::TopicInPoint;
 pub use self::restore::Restore;
-pub use self::restore_plan::{RestorePlan, RestoredTopic};
 use super::confirmation::confirm;
 
 /// Points that are listed at most.
@@ -52,38 +51,12 @@ pub struct Backups {
     pub bucket: Option<Arc<Bucket>>,
 }
 
-/// The state of the backup.
-pub struct BackupStatus {
-    pub is_in_use: bool,
-    /// A point that may name a lost object does not count as exact.
-    pub points: Vec<KeptPoint>,
-    pub hold: Option<HoldCause>,
-    pub restores: Vec<RestoreProgress>,
-}
-
-/// How far the restore of a topic is.
-pub struct RestoreProgress {
-    pub topic: String,
-    pub point: u64,
-    pub partitions: u32,
-    pub ready_partitions: u32,
-}
-
 /// What one call has verified.
-pub struct VerifiedPoint {
-    pub root: Root,
-    pub verified: Verified,
+struct Verification {
+    root: Root,
+    verified: Verified,
     /// What is lost, with the name of its topic.
-    pub lost: Vec<(String, Lost)>,
-}
-
-/// What the end of a hold means.
-pub struct Release {
-    pub hold: Option<HoldCause>,
-    /// How many points of each cluster are deleted then.
-    pub dropped: Vec<(Uuid, u64)>,
-    /// The restored topics whose records expire by age again.
-    pub topics: Vec<String>,
+    lost: Vec<(String, Lost)>,
 }
 
 impl Backups {
@@ -108,17 +81,20 @@ impl Backups {
                     .may(Permission::Describe, Resource::Topic(&it.topic))
                     .is_ok()
         };
+        let points = backup.kept.iter().map(|kept| Point {
+            is_exact: backup.is_restorable(kept),
+            ..describe_kept(kept)
+        });
+        let config = &self.config.remote;
         Ok(BackupStatus {
+            url: config.url.clone(),
             is_in_use: image.bucket().is_some(),
-            points: backup
-                .kept
-                .iter()
-                .map(|it| KeptPoint {
-                    is_exact: backup.is_restorable(it),
-                    ..*it
-                })
-                .collect(),
-            hold: backup.hold.as_ref().map(|hold| hold.cause),
+            point_interval: Duration::from_millis(config.point_interval_ms),
+            points: points.collect(),
+            hold: backup
+                .hold
+                .as_ref()
+                .map(|hold| hold.cause.name().to_owned()),
             restores: restores.filter(may_see).collect(),
         })
     }
@@ -129,6 +105,16 @@ impl Backups {
     /// # Errors
     /// `BROKER_NOT_AVAILABLE` if the bucket cannot be read.
     pub async fn points(
+        &self,
+        caller: &Caller,
+        cluster: Option<Uuid>,
+        newest_of_each: bool,
+    ) -> Result<Vec<Point>, ApiError> {
+        let roots = self.roots(caller, cluster, newest_of_each).await?;
+        Ok(roots.iter().map(describe_point).collect())
+    }
+
+    async fn roots(
         &self,
         caller: &Caller,
         cluster: Option<Uuid>,
@@ -186,6 +172,7 @@ impl Backups {
 
     /// Checks a point's objects for a moment, from a position on. What is lost in one of this
     /// cluster's points is reported to the controller, so that the leaders write it again.
+    /// Also returns the position at which to continue, unless all objects are checked.
     ///
     /// # Errors
     /// `DATA_LOSS` if what lists them is lost; as [`points`](Self::points).
@@ -195,7 +182,7 @@ impl Backups {
         (cluster, number): (Option<Uuid>, Option<u64>),
         reads: bool,
         from: Position,
-    ) -> Result<VerifiedPoint, ApiError> {
+    ) -> Result<(VerifiedPoint, Option<Position>), ApiError> {
         let image = self.admit(caller).await?;
         // A caller that goes on names the point, unless that has been dropped.
         let from = number.map_or(from.in_another_point(), |_| from);
@@ -228,7 +215,13 @@ impl Backups {
         }
         let done = outcome.map_err(of_bucket)?;
         let root = with_damage(done.root, self.partitions.cluster.image().backup());
-        Ok(VerifiedPoint { root, ..done })
+        let verified = VerifiedPoint {
+            point: describe_point(&root),
+            objects: done.verified.objects,
+            bytes: done.verified.bytes,
+            lost: done.lost.into_iter().map(describe_lost).collect(),
+        };
+        Ok((verified, done.verified.position))
     }
 
     /// Does nothing unless the point is kept: the collector may have deleted its objects.
@@ -290,9 +283,12 @@ impl Backups {
             )
             .await?;
         }
+        let dropped = dropped
+            .into_iter()
+            .map(|(cluster, count)| (cluster.to_string(), count));
         Ok(Release {
-            hold,
-            dropped,
+            hold: hold.map(|cause| cause.name().to_owned()),
+            dropped_points: dropped.collect(),
             topics,
         })
     }
@@ -330,7 +326,7 @@ fn verify_point(
     objects: &dyn Objects,
     id: PointId,
     scope: Scope,
-) -> Result<VerifiedPoint, backup::Error> {
+) -> Result<Verification, backup::Error> {
     let root = Root::read(objects, id)?;
     let (image, _) = root.image(objects)?;
     let began = Instant::now();
@@ -340,11 +336,40 @@ fn verify_point(
         .drain(..)
         .map(|lost| (topic_of(&image, &lost), lost))
         .collect();
-    Ok(VerifiedPoint {
+    Ok(Verification {
         root,
         verified,
         lost,
     })
+}
+
+fn describe_kept(kept: &KeptPoint) -> Point {
+    Point {
+        cluster_id: kept.id.cluster.to_string(),
+        number: kept.id.number,
+        time_ms: kept.time_ms,
+        is_exact: kept.is_exact,
+        flaws: Vec::new(),
+        topic: None,
+    }
+}
+
+fn describe_point(root: &Root) -> Point {
+    Point {
+        flaws: root.flaws.clone(),
+        ..describe_kept(&root.kept())
+    }
+}
+
+fn describe_lost((topic, lost): (String, Lost)) -> LostRecords {
+    LostRecords {
+        topic,
+        partition: lost.partition.index.0,
+        start_offset: lost.offsets.start.0,
+        end_offset: lost.offsets.end.0,
+        path: lost.path,
+        reason: lost.reason,
+    }
 }
 
 /// The name of the topic that has lost an object.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_cluster::api_error;
-use highwater_cluster::peer::{Missing, Peers};
+use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, Partitions, StopCheck};
 use highwater_config::Config;
 use highwater_consensus::Shards;
@@ -16,16 +16,17 @@ use highwater_net::budget::Budget;
 use highwater_net::clients::Clients;
 use highwater_net::health::{Health, HealthFinding, HealthState, finding};
 use highwater_net::recent_log::RecentLog;
+use highwater_proto::description::{BrokerStatus, ClusterDescription, MissingBroker};
 use highwater_proto::{ApiError, BrokerId, FindingReason, Reason};
 use highwater_storage::SlowLog;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use uuid::Uuid;
 
+use super::findings::describe_finding;
 use super::limits::within;
-use super::metadata::{BrokerMetadata, ClusterMetadata, with_sources};
+use super::metadata::{ClusterMetadata, with_sources};
 use super::{crash_loop, disk_stalled, partition_findings};
 
 /// Leader changes within this time of the last look are sent together: after a start or a failure
@@ -48,30 +49,6 @@ pub struct Cluster {
     pub reconciled: watch::Receiver<Arc<ClusterImage>>,
     pub watches: Arc<Semaphore>,
     pub stop: CancellationToken,
-}
-
-/// The cluster, and this broker in particular.
-pub struct ClusterDescription {
-    pub cluster_id: Option<Uuid>,
-    pub feature_level: u32,
-    /// Whether it moves replicas unasked, if this broker leads the controller.
-    pub is_balancing: bool,
-    pub brokers: Vec<BrokerMetadata>,
-    pub controller: Option<BrokerId>,
-    pub controller_voters: Vec<BrokerId>,
-    pub topic_count: usize,
-    pub partition_count: usize,
-    /// This broker's health findings.
-    pub findings: Vec<HealthFinding>,
-    /// This broker.
-    pub broker: BrokerId,
-    /// Bytes of the partitions here.
-    pub log_bytes: u64,
-    pub free_bytes: u64,
-    pub request_memory_bytes: u64,
-    pub request_memory_limit_bytes: u64,
-    /// Brokers that this one does not hear.
-    pub missing: Vec<Missing>,
 }
 
 impl Cluster {
@@ -123,7 +100,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The caller lacks permission.
-    pub fn describe(&self, caller: &Caller) -> Result<ClusterDescription, ApiError> {
+    pub fn describe(&self, caller: &Caller) -> Result<BrokerStatus, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let mut findings = self.health.findings();
         let patience = Duration::from_millis(self.config.cluster.stall_timeout_ms.into());
@@ -143,27 +120,50 @@ impl Cluster {
         }
         let hosted = self.partitions.hosted.load();
         let log_bytes = hosted.iter().map(|here| here.log.size().bytes).sum();
-        let (budget, voters) = (&self.budget, self.partitions.cluster.voters());
-        Ok(with_sources(&self.partitions, |sources| {
+        let missing = self
+            .peers
+            .missing()
+            .into_iter()
+            .map(|missing| MissingBroker {
+                id: missing.broker.0,
+                unheard_for: Duration::from_millis(missing.unheard_ms),
+                cause: missing.cause,
+            });
+        let budget = &self.budget;
+        Ok(BrokerStatus {
+            id: self.partitions.me().0,
+            log_bytes,
+            free_bytes: self.health.free_bytes(),
+            request_memory_bytes: budget.total_bytes().saturating_sub(budget.free_bytes()),
+            request_memory_limit_bytes: budget.total_bytes(),
+            missing: missing.collect(),
+            cluster: self.describe_cluster(caller, findings),
+        })
+    }
+
+    fn describe_cluster(
+        &self,
+        caller: &Caller,
+        findings: Vec<HealthFinding>,
+    ) -> ClusterDescription {
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let voters = self.partitions.cluster.voters();
+        with_sources(&self.partitions, |sources| {
             let image = sources.image;
+            let brokers = sources.brokers(caller.listener());
             ClusterDescription {
-                cluster_id: image.cluster_id(),
+                id: image.cluster_id(),
+                brokers: brokers.into_iter().map(Into::into).collect(),
+                controller: sources.controller().map(u32::from),
+                controller_voters: voters.iter().map(|voter| voter.broker.0).collect(),
+                topic_count: count(image.client_topics().count()),
+                partition_count: count(image.client_partition_count()),
+                version: env!("CARGO_PKG_VERSION").to_owned(),
                 feature_level: image.feature_level(),
                 is_balancing: self.controller.is_balancing(),
-                brokers: sources.brokers(caller.listener()),
-                controller: sources.controller(),
-                controller_voters: voters.iter().map(|voter| voter.broker).collect(),
-                topic_count: image.client_topics().count(),
-                partition_count: image.client_partition_count(),
-                findings,
-                broker: self.partitions.me(),
-                log_bytes,
-                free_bytes: self.health.free_bytes(),
-                request_memory_bytes: budget.total_bytes().saturating_sub(budget.free_bytes()),
-                request_memory_limit_bytes: budget.total_bytes(),
-                missing: self.peers.missing(),
+                findings: findings.into_iter().map(describe_finding).collect(),
             }
-        }))
+        })
     }
 
     /// The finding that this broker would not find the others again after the loss of its disk.
@@ -344,7 +344,7 @@ mod tests {
         assert!(!concerns(&sent, &now));
         now.topics.push(TopicMetadata {
             name: "t".to_owned(),
-            id: TopicId(Uuid::nil()),
+            id: TopicId::default(),
             partitions: Vec::new(),
             max_message_bytes: 1,
         });

@@ -7,6 +7,7 @@ use highwater_controller::{Absence, LATEST_FEATURE_LEVEL};
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_partition::NoRoom;
 use highwater_proto::FindingReason;
+use highwater_proto::description::Finding;
 use highwater_proto::election::PATIENCE;
 
 use crate::queues::queue_findings;
@@ -223,6 +224,17 @@ pub(super) fn too_many_producers(no_room: NoRoom) -> HealthFinding {
         FindingReason::TooManyProducers,
         no_room.to_string(),
     )
+}
+
+/// A finding of this broker, as clients get it.
+pub(crate) fn describe_finding(finding: HealthFinding) -> Finding {
+    Finding {
+        broker: None,
+        is_critical: finding.state == HealthState::Critical,
+        reason: finding.reason.to_string(),
+        message: finding.message,
+        since_ms: finding.since_ms,
+    }
 }
 
 #[cfg(test)]

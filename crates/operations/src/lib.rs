@@ -1,9 +1,11 @@
 //! Client operations, independent of the protocol.
 //!
 //! Each operation takes the caller, checks what it may do before it looks anything up, and answers
-//! in types of its own. Records are appended by a partition's shard; everything that is read comes
-//! from what shards publish and from the log, without asking a shard. Group requests go to the
-//! group's coordinator. An operation that administers is authorized through `confirmation`.
+//! in types of its own or of `highwater_proto::description`.
+//!
+//! Records are appended by a partition's shard; everything that is read comes from what shards
+//! publish and from the log, without asking a shard. Group requests go to the group's coordinator.
+//! An operation that administers is authorized through `confirmation`.
 
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
@@ -49,12 +51,9 @@ mod transactions;
 
 pub use access_control::AccessControl;
 pub use admission::{Admission, AdmittedBatch, BatchRules};
-pub use backups::{
-    BackupStatus, Backups, FinalBackup, Pruning, Release, Restore, RestorePlan, RestoreProgress,
-    RestoredTopic, TopicInPoint, VerifiedPoint,
-};
+pub use backups::{Backups, Restore};
 pub use batch_intake::CheckedBatch;
-pub use cluster::{Cluster, ClusterDescription, MetadataWatch};
+pub use cluster::{Cluster, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
 pub use findings::partition_findings;
 pub(crate) use findings::{crash_loop, disk_stalled};
@@ -64,10 +63,9 @@ pub use groups::{
     Stability, Stage, TaskReport, client_host, is_about_regex,
 };
 pub use highwater_backup::{Position, Root};
-pub use highwater_controller::backup::{HoldCause, KeptPoint};
 pub use highwater_controller::{
-    AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, PlannedMove,
-    RecoverPartition, SetReplicationFactor, default_replication_factor,
+    AddPartitions, AlterTopic, BrokerState, DeleteTopic, PartitionMove, RecoverPartition,
+    SetReplicationFactor, default_replication_factor,
 };
 pub use highwater_coordinator::{
     ClassicBytes, CommittedOffset, Dialect, Expiry, GroupKind, GroupState, GroupSummary, GroupView,
@@ -85,7 +83,7 @@ pub use named::Named;
 pub use offsets::{ElectionWait, FoundOffset, LOOKUPS_AT_ONCE, OffsetAt};
 pub use operations::Operations;
 pub use ownership::Ownership;
-pub use placement::{Balancing, CopyProgress, Election, Move, Placement};
+pub use placement::{Election, Placement};
 pub use produce::{
     Acks, AppendError, Appended, Appender, Outcome, OutcomeQueue, Pending, Writable, Written,
     not_in_time,
@@ -100,10 +98,7 @@ pub use recovery::{Fate, InterruptedTransaction, LeaderlessPartition, Recovery, 
 pub use schemas::{Registration, SchemaDetails, SchemaStore, Schemas, SettingsChange};
 pub use screening::{Lanes, Screening, Sending};
 pub use scrub::Scrubbing;
-pub use topics::{
-    ConfigEdit, ConfigEdits, LocalReplica, NewTopic, PartitionDescription, RemoteDescription,
-    ReplicaStanding, TopicDescription, Topics,
-};
+pub use topics::{ConfigEdit, ConfigEdits, NewTopic, Topics};
 pub use transactions::{
     LastBatches, NewProducer, OffsetsToCommit, OwnerName, TransactionName, Transactions,
 };

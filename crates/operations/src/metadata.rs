@@ -8,6 +8,7 @@ use highwater_controller::{
 };
 use highwater_machines::HostedPartitions;
 use highwater_net::access::{Caller, Permission, Resource};
+use highwater_proto::description::{self, BrokerDescription};
 use highwater_proto::{BrokerId, TopicId};
 use uuid::Uuid;
 
@@ -70,6 +71,30 @@ pub struct PartitionMetadata {
     /// The in-sync replicas. Empty within a [`ClusterMetadata`], whose version and watchers do not
     /// track them.
     pub in_sync: Vec<BrokerId>,
+}
+
+impl From<BrokerMetadata> for BrokerDescription {
+    fn from(broker: BrokerMetadata) -> Self {
+        Self {
+            id: broker.id.0,
+            address: description::join_address(&broker.host, broker.port.into()),
+            host: broker.host,
+            port: broker.port.into(),
+            rack: broker.rack,
+            is_up: broker.is_up,
+            state: match broker.state {
+                BrokerState::Active => description::BrokerState::Active,
+                BrokerState::Draining => description::BrokerState::Draining,
+                BrokerState::Replaceable => description::BrokerState::Replaceable,
+            },
+            is_in_maintenance: broker.is_in_maintenance,
+        }
+    }
+}
+
+/// Broker ids as the plain numbers that descriptions have.
+pub(crate) fn broker_numbers(brokers: &[BrokerId]) -> Vec<u32> {
+    brokers.iter().map(|broker| broker.0).collect()
 }
 
 /// The sources of the metadata.

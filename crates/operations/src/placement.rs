@@ -10,19 +10,19 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use audit::{audit_transfer, audits};
-pub use balance::Balancing;
 use highwater_cluster::api_error;
 use highwater_cluster::{ControllerClient, DiskSurvey, Partitions, unexpected};
 use highwater_config::Config;
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::{Refusal, Role};
 use highwater_controller::{
-    self as controller, CancelMoves, Command, MoveReplicas, Partition, PartitionMove, PlannedMove,
+    self as controller, CancelMoves, Command, MoveReplicas, Partition, PartitionMove,
     SetReplicationFactor,
 };
 use highwater_machines::{HostedPartition, PartitionName, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
+use highwater_proto::description::{CopyProgress, OngoingMove, PlannedMove};
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason};
 pub use partition::Election;
 use tokio::time::Instant;
@@ -30,7 +30,7 @@ use tracing::info;
 
 use super::confirmation::confirm_by;
 use super::limits::within;
-use super::metadata::replica_brokers;
+use super::metadata::{broker_numbers, replica_brokers};
 
 /// Moves replicas, leaderships, and whole brokers.
 #[derive(Clone)]
@@ -39,26 +39,6 @@ pub struct Placement {
     pub controller: ControllerClient,
     pub disks: DiskSurvey,
     pub partitions: Partitions,
-}
-
-/// A change of replicas that is under way, with what this broker knows of it.
-pub struct Move {
-    pub topic: String,
-    pub partition: PartitionIndex,
-    pub from: Vec<BrokerId>,
-    pub to: Vec<BrokerId>,
-    pub adding: Vec<BrokerId>,
-    pub removing: Vec<BrokerId>,
-    pub is_cancelled: bool,
-    /// The progress of the new replicas, if this broker leads the partition.
-    pub progress: Option<CopyProgress>,
-}
-
-/// How much of a log the slowest new replica has.
-#[derive(Clone, Copy, Debug)]
-pub struct CopyProgress {
-    pub entries_copied: u64,
-    pub entries: u64,
 }
 
 impl Placement {
@@ -167,7 +147,7 @@ impl Placement {
         caller: &Caller,
         named: &str,
         as_known_here: bool,
-    ) -> Result<Vec<Move>, ApiError> {
+    ) -> Result<Vec<OngoingMove>, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let image = if as_known_here {
             self.partitions.cluster.image()
@@ -219,7 +199,7 @@ impl Placement {
         command: Command,
     ) -> Result<Vec<PlannedMove>, ApiError> {
         match audited(audits(caller, &command), self.controller.ask(command)).await? {
-            controller::Response::Moves(planned) => Ok(planned),
+            controller::Response::Moves(planned) => Ok(describe_moves(planned)),
             _ => Err(unexpected()),
         }
     }
@@ -229,17 +209,17 @@ impl Placement {
         topic: &controller::Topic,
         index: PartitionIndex,
         partition: &Partition,
-    ) -> Move {
+    ) -> OngoingMove {
         let moving = partition.reassignment.as_ref();
         let hosted = self.partitions.hosted.load();
         let progress = match hosted.replica(topic.id, index) {
             Some(here) => progress(here, partition).await,
             None => None,
         };
-        Move {
+        OngoingMove {
             topic: topic.name.clone(),
-            partition: index,
-            from: replica_brokers(partition),
+            partition: index.0,
+            from: broker_numbers(&replica_brokers(partition)),
             to: brokers(moving.iter().flat_map(|moving| &moving.target)),
             adding: brokers(partition.adding()),
             removing: brokers(partition.removing()),
@@ -338,8 +318,18 @@ fn may_alter(caller: &Caller) -> Result<(), ApiError> {
     caller.may(Permission::Alter, Resource::Cluster)
 }
 
-fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::ReplicaAssignment>) -> Vec<BrokerId> {
-    replicas.map(|replica| replica.broker).collect()
+fn brokers<'a>(replicas: impl Iterator<Item = &'a controller::ReplicaAssignment>) -> Vec<u32> {
+    replicas.map(|replica| replica.broker.0).collect()
+}
+
+fn describe_moves(moves: Vec<controller::PlannedMove>) -> Vec<PlannedMove> {
+    let describe = |planned: controller::PlannedMove| PlannedMove {
+        topic: planned.topic,
+        partition: planned.partition.0,
+        from: broker_numbers(&planned.from),
+        to: broker_numbers(&planned.to),
+    };
+    moves.into_iter().map(describe).collect()
 }
 
 /// The progress of a partition's new replicas, if this broker leads it.

@@ -1,5 +1,6 @@
 //! Scrubbing on request.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -9,6 +10,7 @@ use highwater_machines::{HostedPartition, scrub_step, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::metrics;
 use highwater_partition::PartitionRole;
+use highwater_proto::description::DamagedRange;
 use highwater_proto::{ApiError, PartitionIndex, Reason};
 use highwater_storage::{LogId, LogReader, Offset, RaftIndex};
 
@@ -29,18 +31,9 @@ pub struct Scrubbing {
 pub struct Scrubbed {
     pub read_bytes: u64,
     pub replica_count: u32,
-    pub damaged: Vec<DamagedOffsets>,
+    pub damaged: Vec<DamagedRange>,
     /// Where to continue; `None` if all is read.
     pub position: Option<(LogId, RaftIndex)>,
-}
-
-/// Offsets that a replica cannot read.
-#[derive(PartialEq)]
-pub struct DamagedOffsets {
-    pub topic: String,
-    pub partition: PartitionIndex,
-    pub offsets: std::ops::Range<Offset>,
-    pub reason: String,
 }
 
 impl Scrubbing {
@@ -127,12 +120,13 @@ impl Scrubbing {
 }
 
 /// Adds the damage that is known of a log of a partition.
-fn note_damage(here: &HostedPartition, reader: &LogReader, damaged: &mut Vec<DamagedOffsets>) {
-    let mut note = |offsets, reason: &str| {
-        let found = DamagedOffsets {
+fn note_damage(here: &HostedPartition, reader: &LogReader, damaged: &mut Vec<DamagedRange>) {
+    let mut note = |offsets: Range<Offset>, reason: &str| {
+        let found = DamagedRange {
             topic: here.topic.name.clone(),
-            partition: here.index,
-            offsets,
+            partition: here.index.0,
+            start_offset: offsets.start.0,
+            end_offset: offsets.end.0,
             reason: reason.to_owned(),
         };
         if !damaged.contains(&found) {

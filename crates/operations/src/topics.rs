@@ -12,9 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use configs::{ConfigEdit, ConfigEdits};
-pub use describe::{
-    LocalReplica, PartitionDescription, RemoteDescription, ReplicaStanding, TopicDescription,
-};
 use futures::future::join_all;
 use highwater_cluster::{ControllerClient, Evictions, Partitions, unexpected};
 use highwater_config::Config;
@@ -25,6 +22,7 @@ use highwater_machines::{unknown_topic, unknown_topic_id};
 use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::audit::{Event, audited};
 use highwater_net::health::Health;
+use highwater_proto::description::FinalBackup;
 use highwater_proto::{ApiError, BrokerId, TopicId};
 use highwater_topic::TopicConfig;
 use highwater_topic::config_keys::{Configuration, Overrides};
@@ -34,7 +32,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use self::unknown_outcome::create_with_retries;
-use super::backups::{Backups, FinalBackup};
+use super::backups::Backups;
 use super::confirmation::{confirm, confirm_by};
 use super::limits::within;
 use super::ownership::Ownership;

@@ -160,5 +160,6 @@ macro_rules! pairs {
 }
 
 pairs! {
+    crate::v1::DroppedPoints { cluster_id: String, count: u64 }
     internal::ConfigValue { name: String, value: String }
 }

@@ -381,7 +381,7 @@ async fn verify_names_what_is_absent_or_damaged() {
         };
         let verified = eventually(verify).await;
         assert_eq!(verified.objects, RECORDS as u64);
-        BTreeSet::from_iter(verified.lost.into_iter().map(|it| it.offsets.start))
+        BTreeSet::from_iter(verified.lost.into_iter().map(|it| it.start_offset))
     };
     assert!(lost(true).await.is_empty());
     let chunk = |offset| {

@@ -408,7 +408,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     });
     started.unwrap();
     wait_for_moves(&scene, &admin, "a rebuilding", |moves| {
-        let is_rebuilding = |at: &OngoingMove| at.plan.partition == 0 && at.adding == [victim];
+        let is_rebuilding = |at: &OngoingMove| at.partition == 0 && at.adding == [victim];
         moves.iter().any(is_rebuilding)
     });
 
@@ -418,7 +418,7 @@ fn a_rebuilding_that_is_cancelled_while_its_broker_is_away_begins_again_in_the_s
     wait_for("its absence to be known", || cancel().ok());
     scene.cluster.network().heal();
     wait_for_moves(&scene, &admin, "the end of the rebuilding", |moves| {
-        moves.iter().all(|at| at.plan.partition != 0)
+        moves.iter().all(|at| at.partition != 0)
     });
     scene.cluster.thaw(victim).unwrap();
     wait_for("the old replica", || {

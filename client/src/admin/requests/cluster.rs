@@ -1,4 +1,4 @@
-//! Metadata, and descriptions of brokers.
+//! Metadata, and the partitions without a leader.
 
 use futures::future::BoxFuture;
 use highwater_proto::v1;
@@ -62,10 +62,7 @@ impl Admin {
         address: &str,
     ) -> Result<v1::ClusterMetadata, Error> {
         let request = v1::GetMetadataRequest::default();
-        let answer = self
-            .cluster
-            .call(Route::BrokerBriefly(address), &request)
-            .await?;
+        let answer = self.call(Route::BrokerBriefly(address), &request).await?;
         Ok(answer.metadata.unwrap_or_default())
     }
 
@@ -75,22 +72,6 @@ impl Admin {
         address: &str,
         request: v1::DescribeLeaderlessRequest,
     ) -> Result<v1::DescribeLeaderlessResponse, Error> {
-        self.cluster.call(Route::Broker(address), &request).await
-    }
-
-    /// What [`Admin::cluster`] is made from.
-    pub(crate) async fn describe_cluster(&self) -> Result<v1::DescribeClusterResponse, Error> {
-        let request = v1::DescribeClusterRequest {};
-        self.cluster.call(Route::Any(Repeat::Safe), &request).await
-    }
-
-    pub(in crate::admin) async fn describe_broker(
-        &self,
-        address: &str,
-    ) -> Result<v1::DescribeClusterResponse, Error> {
-        let request = v1::DescribeClusterRequest {};
-        self.cluster
-            .call(Route::BrokerBriefly(address), &request)
-            .await
+        self.call(Route::Broker(address), &request).await
     }
 }

@@ -76,8 +76,7 @@ impl Admin {
             group_id: group.to_owned(),
             ..Default::default()
         };
-        self.cluster
-            .call(Route::Coordinator(group, Repeat::Safe), &request)
+        self.call(Route::Coordinator(group, Repeat::Safe), &request)
             .await
     }
 }

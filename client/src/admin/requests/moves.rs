@@ -19,10 +19,7 @@ impl Admin {
                 topic: topic.unwrap_or_default().to_owned(),
                 as_known_here: false,
             };
-            let answer = self
-                .cluster
-                .call(Route::Any(Repeat::Safe), &request)
-                .await?;
+            let answer = self.call(Route::Any(Repeat::Safe), &request).await?;
             let mut moves = answer.moves;
             if moves.is_empty() {
                 return Ok(moves);
@@ -35,7 +32,7 @@ impl Admin {
                 .map(|broker| async move {
                     let address = metadata::address_of(broker);
                     let route = Route::BrokerBriefly(&address);
-                    let answer = self.cluster.call(route, request).await.ok()?;
+                    let answer = self.call(route, request).await.ok()?;
                     Some(answer.moves)
                 });
             for seen_there in join_all(asked).await.into_iter().flatten().flatten() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_client::{BrokerReport, BrokerStatus, ClusterHealth, HealthState};
+use highwater_client::{BrokerReport, BrokerStatus, ClusterHealth, Finding, HealthState};
 use serde::Serialize;
 
 /// The cluster.
@@ -55,15 +55,6 @@ pub struct Health {
     pub findings: Vec<Finding>,
 }
 
-#[derive(Debug, Serialize)]
-pub struct Finding {
-    /// The broker concerned; `None` for a finding about the whole cluster.
-    pub broker: Option<u32>,
-    pub state: &'static str,
-    pub reason: String,
-    pub message: String,
-}
-
 impl From<&ClusterHealth> for Info {
     fn from(cluster: &ClusterHealth) -> Self {
         let topology = &cluster.topology;
@@ -97,16 +88,10 @@ impl From<&ClusterHealth> for Info {
 
 impl From<&ClusterHealth> for Health {
     fn from(cluster: &ClusterHealth) -> Self {
-        let findings = cluster.findings.iter().map(|finding| Finding {
-            broker: finding.broker,
-            state: finding.state().name(),
-            reason: finding.reason.clone(),
-            message: finding.message.clone(),
-        });
         Self {
             health: cluster.state().name(),
             answered_by: cluster.answers().map(|answer| answer.id).collect(),
-            findings: findings.collect(),
+            findings: cluster.findings.clone(),
         }
     }
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use highwater_client::{
-    Admin, Error, GroupCommits, GroupDescription, GroupKind, GroupState, GroupSummary, Isolation,
-    MemberDescription, MemberState, Offset, TopicPartition, lag,
+    Admin, Error, GroupCommits, GroupConfig, GroupDescription, GroupKind, GroupState, GroupSummary,
+    Isolation, MemberDescription, MemberState, Offset, TopicPartition, lag,
 };
 use serde::Serialize;
 
-use super::queue::{Config, Queue};
+use super::queue::Queue;
 use crate::age::since;
 use crate::count::{Accuracy, Held};
 use crate::now_ms;
@@ -67,7 +67,7 @@ pub struct Share {
     pub queues: Vec<Queue>,
     /// Those that it sets. They take another right than the rest, so [`Group::ask`] leaves them
     /// out.
-    pub configs: Option<Vec<Config>>,
+    pub configs: Option<Vec<GroupConfig>>,
 }
 
 /// A member.

@@ -1,6 +1,6 @@
-//! The queues of a share group, and the configs of a group.
+//! The queues of a share group.
 
-use highwater_client::{GroupConfig, QueueDescription, QueueObstacle, QueueState};
+use highwater_client::{QueueDescription, QueueObstacle, QueueState};
 use serde::Serialize;
 
 use super::group::{Lag, seconds};
@@ -46,15 +46,6 @@ pub struct Obstacle {
     pub explanation: String,
     /// The record that blocks its key.
     pub offset: Option<u64>,
-}
-
-/// A config of a group.
-#[derive(Debug, Serialize)]
-pub struct Config {
-    pub name: String,
-    pub value: String,
-    pub source: &'static str,
-    pub documentation: String,
 }
 
 impl Queue {
@@ -112,17 +103,6 @@ impl State {
             lost: state.lost,
             reads_committed: state.reads_committed,
             obstacle,
-        }
-    }
-}
-
-impl From<GroupConfig> for Config {
-    fn from(config: GroupConfig) -> Self {
-        Self {
-            name: config.name,
-            value: config.value,
-            source: if config.is_set { "group" } else { "default" },
-            documentation: config.help,
         }
     }
 }

@@ -10,6 +10,7 @@ use highwater_backup::Root;
 use highwater_cluster::{MAX_QUESTIONS, measure_lags, measure_lags_on};
 use highwater_controller::Topic;
 use highwater_controller::backup::{BackupCommand, PointId};
+use highwater_proto::description::FinalBackup;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
@@ -18,17 +19,6 @@ use super::{Backups, of_bucket};
 
 /// How long the last point may take to be read after the wait for it.
 const READ_LIMIT: Duration = Duration::from_secs(5);
-
-/// What the backup has of a topic that is about to be deleted.
-#[derive(Debug)]
-pub struct FinalBackup {
-    /// The newest point, if it has the topic.
-    pub point: Option<u64>,
-    /// Why there is no point with all of the topic.
-    pub failure: Option<String>,
-    /// The offsets that the point lacks, or may lack if it cannot be read.
-    pub unsaved: Vec<(PartitionIndex, Range<u64>)>,
-}
 
 impl Backups {
     /// Waits for a point with the end of a topic, at most for `remote.delete_wait_ms` and for half
@@ -85,7 +75,7 @@ impl Backups {
         );
         let unsaved = held.into_iter().map(|(index, offsets)| {
             let saved = ends.get(&index).copied().unwrap_or(0);
-            (index, offsets.start.max(saved)..offsets.end)
+            (index.0, offsets.start.max(saved)..offsets.end)
         });
         Some(FinalBackup {
             point: newest.map(|it| it.number).filter(|_| !ends.is_empty()),

@@ -9,17 +9,11 @@ use highwater_controller::backup::BackupCommand;
 use highwater_controller::{ClusterImage, Feature, Topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
+use highwater_proto::description::Pruning;
 use highwater_proto::{ApiError, TopicId};
 use uuid::Uuid;
 
 use super::{Backups, of_bucket, refused};
-
-/// What pruning gives up.
-pub struct Pruning {
-    pub dropped_points: u64,
-    /// The deleted topics, by name if a point that stays has them, or else by id.
-    pub topics: Vec<String>,
-}
 
 impl Backups {
     /// Makes this broker's bucket that of the cluster, whatever it holds. Returns how many points

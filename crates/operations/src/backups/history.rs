@@ -2,17 +2,18 @@
 
 use highwater_backup::{Error, Objects, Root};
 use highwater_net::access::Caller;
+use highwater_proto::description::{Point, TopicInPoint};
 use highwater_proto::{ApiError, TopicId};
 use uuid::Uuid;
 
-use super::{Backups, of_bucket};
+use super::{Backups, describe_point, of_bucket};
 
 /// What a point has of a topic.
 #[derive(Clone, Copy, Debug)]
-pub struct TopicInPoint {
-    pub id: TopicId,
+pub(super) struct FoundTopic {
+    pub(super) id: TopicId,
     /// The offsets that a restore brings back, summed up over the partitions.
-    pub records: u64,
+    pub(super) records: u64,
 }
 
 impl Backups {
@@ -25,13 +26,19 @@ impl Backups {
         caller: &Caller,
         cluster: Option<Uuid>,
         name: String,
-    ) -> Result<Vec<(Root, TopicInPoint)>, ApiError> {
-        let roots = self.points(caller, cluster, false).await?;
+    ) -> Result<Vec<Point>, ApiError> {
+        let roots = self.roots(caller, cluster, false).await?;
         self.work(move |objects| {
             let mut found = Vec::new();
             for root in roots.into_iter().filter(Root::is_readable) {
                 match topic_in(objects, &root, &name) {
-                    Ok(Some(topic)) => found.push((root, topic)),
+                    Ok(Some(topic)) => found.push(Point {
+                        topic: Some(TopicInPoint {
+                            topic_id: topic.id.to_string(),
+                            records: topic.records,
+                        }),
+                        ..describe_point(&root)
+                    }),
                     Ok(None) | Err(Error::Lost { .. }) => {}
                     Err(error) => return Err(of_bucket(error)),
                 }
@@ -46,7 +53,7 @@ pub(super) fn topic_in(
     objects: &dyn Objects,
     root: &Root,
     name: &str,
-) -> Result<Option<TopicInPoint>, Error> {
+) -> Result<Option<FoundTopic>, Error> {
     let (image, _) = root.image(objects)?;
     let Some(id) = image.topic_named(name).map(|topic| topic.id) else {
         return Ok(None);
@@ -57,5 +64,5 @@ pub(super) fn topic_in(
             records = records.saturating_add(found.count());
         }
     })?;
-    Ok(Some(TopicInPoint { id, records }))
+    Ok(Some(FoundTopic { id, records }))
 }

@@ -15,12 +15,11 @@ const MOST_NOTED: usize = 20;
 impl Chosen {
     /// Changes the plan of one topic to the records that were uploaded after the point.
     pub(super) fn take_later_records(&mut self, objects: &dyn Objects) -> Result<(), ApiError> {
-        let (Some(topic), Some(planned)) = (&self.topic, self.plan.topics.first_mut()) else {
+        let (Some(topic), Some(planned)) = (&self.topic, self.topics.first_mut()) else {
             return Ok(());
         };
-        let point = self.plan.root.id;
+        let point = self.root.id;
         let entries = self
-            .plan
             .root
             .entries(objects, |it| it.partition.topic == topic.id);
         self.later = vec![0..0; topic.partitions.len()];
@@ -41,7 +40,7 @@ impl Chosen {
         }
         planned.groups.clear();
         planned.queues.clear();
-        self.plan.notes.push(
+        self.notes.push(
             "these are only the records that were uploaded after the point. Each partition ends \
              at another moment, so a transaction may be incomplete"
                 .to_owned(),
@@ -54,8 +53,8 @@ impl Chosen {
     pub(super) fn note_later_records(&mut self, objects: &dyn Objects) {
         let mut counts = BTreeMap::new();
         let is_complete = self.count_later_records(objects, &mut counts);
-        let number = self.plan.root.id.number;
-        let notes = &mut self.plan.notes;
+        let number = self.root.id.number;
+        let notes = &mut self.notes;
         let when = if self.topic.is_none() {
             "after this restore and before highwater remote release, "
         } else {
@@ -83,7 +82,7 @@ impl Chosen {
         objects: &dyn Objects,
         counts: &mut BTreeMap<String, u64>,
     ) -> Result<bool, Error> {
-        let root = &self.plan.root;
+        let root = &self.root;
         let began = Instant::now();
         let entries = root.entries(objects, |entry| {
             let is_wanted = self

@@ -10,13 +10,14 @@ use highwater_controller::backup::{BackupCommand, PointId, RestoreCluster, Resto
 use highwater_controller::{ClusterImage, Feature, SCHEMAS_TOPIC, Topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
+use highwater_proto::description::{RestorePlan, RestoredTopic};
 use highwater_proto::{ApiError, Reason, TopicId};
 use highwater_remote::Bucket;
 use highwater_topic::TopicConfig;
 use highwater_topic::config_keys::{self, OWNER, Overrides};
 use uuid::Uuid;
 
-use super::restore_plan::{Chosen, Losses, RestorePlan, RestoredTopic, choose, note_on_readers};
+use super::restore_plan::{Chosen, Losses, choose, note_on_readers};
 use super::{Backups, candidates, numbered, of_bucket, refused};
 use crate::limits::within;
 use crate::topics::with_configs;
@@ -62,9 +63,9 @@ impl Backups {
             self.check_identity(&chosen, &asked).await?;
         }
         if asked.validate_only {
-            return Ok(chosen.plan);
+            return Ok(chosen.into_plan());
         }
-        let id = chosen.plan.root.id;
+        let id = chosen.root.id;
         let audit = caller.change("restore_started", |event| {
             let event = event.with("cluster", id.cluster).with("point", id.number);
             let event = event.with_some("topic", asked.topic.as_ref());
@@ -82,7 +83,7 @@ impl Backups {
             self.controller.ask(command.into()).await
         };
         audited([audit], restoring).await?;
-        Ok(chosen.plan)
+        Ok(chosen.into_plan())
     }
 
     /// Chooses the point, and refuses one that would not restore.
@@ -108,19 +109,19 @@ impl Backups {
                 chosen.note_alternatives(objects, &all);
             }
             // An operator who names an older point wants to be without what came later.
-            if validate_only && (point.is_none() || all.last() == Some(&chosen.plan.root.id)) {
+            if validate_only && (point.is_none() || all.last() == Some(&chosen.root.id)) {
                 chosen.note_later_records(objects);
             }
             Ok((chosen, losses))
         });
         let (mut chosen, losses) = choosing.await?;
-        let id = chosen.plan.root.id;
+        let id = chosen.root.id;
         if !losses.lost.is_empty() {
             self.report_lost(id, &losses.lost, losses.reads).await;
         }
         chosen.judge(&losses.lost, point.is_some())?;
         let has_nothing = |it: &RestoredTopic| !it.is_backed_up && it.bytes == 0;
-        if asked.topic.is_some() && chosen.plan.topics.iter().all(has_nothing) {
+        if asked.topic.is_some() && chosen.topics.iter().all(has_nothing) {
             return Err(refused(format!(
                 "that topic was not uploaded, so {id} has none of its records"
             )));
@@ -146,7 +147,7 @@ impl Backups {
             Err(_) => {
                 let writing = self
                     .bucket()?
-                    .write_identity(identity, chosen.plan.root.id.cluster);
+                    .write_identity(identity, chosen.root.id.cluster);
                 writing
                     .await
                     .map_err(|error| of_bucket(Error::Unavailable(error.to_string())))
@@ -197,7 +198,7 @@ impl Restore {
         let Some(old) = &chosen.topic else {
             let login = caller.login();
             return BackupCommand::RestoreCluster(RestoreCluster {
-                point: chosen.plan.root.kept(),
+                point: chosen.root.kept(),
                 image: chosen.image_bytes.clone(),
                 max_replicas: self.max_replicas,
                 is_trial: self.is_trial,
@@ -218,7 +219,7 @@ impl Restore {
         let has_level = image.has_feature(Feature::SafeDefaults);
         let is_retention_given = self.configs.contains_key("retention.ms");
         BackupCommand::RestoreTopic(RestoreTopic {
-            point: chosen.plan.root.id.number,
+            point: chosen.root.id.number,
             source: old.id,
             topic_id: TopicId(Uuid::new_v4()),
             name: name.clone(),
@@ -241,7 +242,7 @@ fn expires(configs: &Overrides) -> bool {
 
 /// Makes the plan say what the restore of one topic does beside bringing its records back.
 fn explain_topic(chosen: &mut Chosen, command: &RestoreTopic, image: &ClusterImage) {
-    let RestorePlan { topics, notes, .. } = &mut chosen.plan;
+    let Chosen { topics, notes, .. } = chosen;
     let Some(topic) = topics.first_mut() else {
         return;
     };

@@ -12,38 +12,23 @@ use highwater_controller::backup::{Backup, PointId};
 use highwater_controller::{ClusterImage, Topic};
 use highwater_coordinator::RestoredOffsets;
 use highwater_net::access::{Permission, Resource};
+use highwater_proto::description::{RestorePlan, RestoredTopic};
 use highwater_proto::{ApiError, TopicId};
 
 use super::history::topic_in;
-use super::{CALL_TIME, DAMAGED, is_damaged, no_point, of_bucket, refused, topic_of};
+use super::{
+    CALL_TIME, DAMAGED, describe_point, is_damaged, no_point, of_bucket, refused, topic_of,
+};
 
 /// Principals that a note names.
 const MOST_NAMED: usize = 20;
 
-/// A restore that has begun, or could.
-pub struct RestorePlan {
-    pub root: Root,
-    pub topics: Vec<RestoredTopic>,
-    /// What else to know, for people.
-    pub notes: Vec<String>,
-}
-
-/// A topic of a restore.
-pub struct RestoredTopic {
-    pub name: String,
-    pub partitions: u32,
-    pub bytes: u64,
-    pub records: u64,
-    pub is_backed_up: bool,
-    /// In the restore of one topic, the consumer groups with offsets in it.
-    pub groups: BTreeSet<Arc<str>>,
-    /// Likewise the share groups with queues in it.
-    pub queues: BTreeSet<Arc<str>>,
-}
-
 /// A point that has what is to be restored.
 pub(super) struct Chosen {
-    pub(super) plan: RestorePlan,
+    pub(super) root: Root,
+    pub(super) topics: Vec<RestoredTopic>,
+    /// As [`RestorePlan::notes`].
+    pub(super) notes: Vec<String>,
     pub(super) image: ClusterImage,
     pub(super) image_bytes: Bytes,
     /// The only topic that is restored; `None` for the cluster.
@@ -84,13 +69,10 @@ pub(super) fn choose(
         }
         let only = topic.as_ref().map(|it| it.id);
         let topics = describe(objects, &root, &image, only).map_err(of_bucket)?;
-        let plan = RestorePlan {
+        return Ok(Chosen {
             root,
             topics,
             notes: Vec::new(),
-        };
-        return Ok(Chosen {
-            plan,
             image,
             image_bytes,
             topic,
@@ -117,7 +99,7 @@ fn describe(
     let wanted = image
         .client_topics()
         .filter(|it| only.is_none_or(|id| it.id == id));
-    let mut topics: BTreeMap<_, _> = wanted.map(|it| (it.id, RestoredTopic::empty(it))).collect();
+    let mut topics: BTreeMap<_, _> = wanted.map(|it| (it.id, empty_topic(it))).collect();
     root.for_each_entry(objects, |entry| match entry.contents {
         Contents::Records(records) => {
             if let Some(topic) = topics.get_mut(&entry.partition.topic) {
@@ -125,7 +107,9 @@ fn describe(
                 topic.records = topic.records.saturating_add(records.count());
                 topic.is_backed_up &= !records.is_left_out;
                 if only.is_some() {
-                    topic.queues.extend(records.state.queue_groups().cloned());
+                    for group in records.state.queue_groups() {
+                        insert_sorted(&mut topic.queues, group);
+                    }
                 }
             }
         }
@@ -135,7 +119,9 @@ fn describe(
                 && let Some(topic) = topics.get_mut(&id)
                 && let Ok(groups) = RestoredOffsets::in_snapshot(&snapshot, id, id)
             {
-                topic.groups.extend(groups.into_iter().map(|it| it.group));
+                for restored in groups {
+                    insert_sorted(&mut topic.groups, &restored.group);
+                }
             }
         }
     })?;
@@ -144,21 +130,33 @@ fn describe(
     Ok(topics)
 }
 
-impl RestoredTopic {
-    fn empty(topic: &Topic) -> Self {
-        Self {
-            name: topic.name.clone(),
-            partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-            bytes: 0,
-            records: 0,
-            is_backed_up: true,
-            groups: BTreeSet::new(),
-            queues: BTreeSet::new(),
-        }
+fn empty_topic(topic: &Topic) -> RestoredTopic {
+    RestoredTopic {
+        name: topic.name.clone(),
+        partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        bytes: 0,
+        records: 0,
+        is_backed_up: true,
+        groups: Vec::new(),
+        queues: Vec::new(),
+    }
+}
+
+fn insert_sorted(names: &mut Vec<String>, name: &str) {
+    if let Err(index) = names.binary_search_by(|other| other.as_str().cmp(name)) {
+        names.insert(index, name.to_owned());
     }
 }
 
 impl Chosen {
+    pub(super) fn into_plan(self) -> RestorePlan {
+        RestorePlan {
+            point: describe_point(&self.root),
+            topics: self.topics,
+            notes: self.notes,
+        }
+    }
+
     /// Looks up the objects that the restore needs, as many as a few seconds allow. Reads all their
     /// bytes if the controller has marked the point.
     pub(super) fn check(
@@ -166,23 +164,21 @@ impl Chosen {
         objects: &dyn Objects,
         backup: &Backup,
     ) -> Result<Losses, Error> {
-        let reads = is_damaged(backup, self.plan.root.id);
+        let reads = is_damaged(backup, self.root.id);
         let scope = Scope {
             reads,
             topic: self.topic.as_ref().map(|it| it.id),
             ..Scope::default()
         };
         let began = Instant::now();
-        let verified = backup::verify(objects, &self.plan.root, scope, || {
-            began.elapsed() >= CALL_TIME
-        })?;
+        let verified = backup::verify(objects, &self.root, scope, || began.elapsed() >= CALL_TIME)?;
         if verified.position.is_some() {
             let checked = verified.objects;
-            self.plan.notes.push(format!(
+            self.notes.push(format!(
                 "only the first {checked} chunks were checked: highwater remote verify checks all"
             ));
             if reads {
-                self.plan.root.flaws.push(DAMAGED.to_owned());
+                self.root.flaws.push(DAMAGED.to_owned());
             }
         }
         Ok(Losses {
@@ -211,7 +207,7 @@ impl Chosen {
         let advice = match piece {
             Some(_) => "Use another point",
             None if is_named => {
-                self.plan.root.flaws.push(flaw);
+                self.root.flaws.push(flaw);
                 return Ok(());
             }
             None => "Use another point, or name this one by its number to restore the rest",
@@ -219,14 +215,14 @@ impl Chosen {
         Err(refused(format!(
             "{} is damaged: {flaw}. {advice}. What the brokers still have is in their next point: \
              highwater remote backup",
-            self.plan.root.id
+            self.root.id
         )))
     }
 
     /// Tells of earlier points that have another topic of the name, or more records of this one.
     /// Reads as many of them as a few seconds allow.
     pub(super) fn note_alternatives(&mut self, objects: &dyn Objects, ids: &[PointId]) {
-        let (Some(topic), Some(planned)) = (&self.topic, self.plan.topics.first()) else {
+        let (Some(topic), Some(planned)) = (&self.topic, self.topics.first()) else {
             return;
         };
         let name = &topic.name;
@@ -236,12 +232,12 @@ impl Chosen {
         for id in ids
             .iter()
             .rev()
-            .filter(|it| it.number < self.plan.root.id.number)
+            .filter(|it| it.number < self.root.id.number)
         {
             if began.elapsed() >= CALL_TIME {
                 let note =
                     format!("earlier points may have more: highwater remote points --topic {name}");
-                self.plan.notes.push(note);
+                self.notes.push(note);
                 break;
             }
             let found = Root::read(objects, *id).and_then(|root| topic_in(objects, &root, name));
@@ -250,7 +246,7 @@ impl Chosen {
             };
             let number = id.number;
             if seen.insert(found.id) {
-                self.plan.notes.push(format!(
+                self.notes.push(format!(
                     "point {number} has an earlier topic of this name, with {} records: --point \
                      {number} restores that one",
                     found.records
@@ -260,7 +256,7 @@ impl Chosen {
             }
         }
         if let (records, Some(number)) = fullest {
-            self.plan.notes.push(format!(
+            self.notes.push(format!(
                 "point {number} has more records of this topic, {records}, because some were \
                  trimmed or expired later: --point {number} restores those"
             ));

@@ -1,19 +1,12 @@
 //! Starts the moves that balance the cluster.
 
-use highwater_controller::{Cause, ClusterImage, Obstacle, PartitionMove, PlannedMove};
+use highwater_controller::{Cause, ClusterImage, Obstacle, PartitionMove};
 use highwater_net::access::Caller;
+use highwater_proto::description::{Balancing, PlannedMove};
 use highwater_proto::{ApiError, Reason};
 
 use super::Placement;
-use crate::metadata::replica_brokers;
-
-/// The outcome of a call to balance the cluster.
-pub struct Balancing {
-    /// The moves that began, or the whole plan in a dry run.
-    pub moves: Vec<PlannedMove>,
-    /// The number of planned moves that wait for a later call.
-    pub postponed: usize,
-}
+use crate::metadata::{broker_numbers, replica_brokers};
 
 impl Placement {
     /// Plans the moves that balance the cluster, and starts as many as may be under way.
@@ -43,15 +36,17 @@ impl Placement {
         }
         let (command, postponed) = plan.begin(&image);
         let moves = self.change(caller, command).await?;
+        let postponed = u32::try_from(postponed).unwrap_or(u32::MAX);
         Ok(Balancing { moves, postponed })
     }
 }
 
 fn described(image: &ClusterImage, wanted: PartitionMove) -> Option<PlannedMove> {
+    let partition = image.partition(wanted.topic_id?, wanted.partition)?;
     Some(PlannedMove {
-        from: replica_brokers(image.partition(wanted.topic_id?, wanted.partition)?),
         topic: wanted.topic,
-        partition: wanted.partition,
-        to: wanted.brokers,
+        partition: wanted.partition.0,
+        from: broker_numbers(&replica_brokers(partition)),
+        to: broker_numbers(&wanted.brokers),
     })
 }

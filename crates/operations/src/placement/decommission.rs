@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use highwater_cluster::{api_error, unexpected};
-use highwater_controller::{Command, Decommission, PlannedMove, Response};
+use highwater_controller::{Command, Decommission, Response};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
+use highwater_proto::description::PlannedMove;
 use highwater_proto::{ApiError, BrokerId};
 
 use super::Placement;
@@ -32,7 +33,9 @@ impl Placement {
         let beginning = async {
             let within_disks = self.plan_within_disks(broker).await?;
             match self.controller.ask(command).await? {
-                Response::Moves(planned) => Ok(within_disks.unwrap_or(planned)),
+                Response::Moves(planned) => {
+                    Ok(super::describe_moves(within_disks.unwrap_or(planned)))
+                }
                 _ => Err(unexpected()),
             }
         };
@@ -44,7 +47,7 @@ impl Placement {
     async fn plan_within_disks(
         &self,
         broker: BrokerId,
-    ) -> Result<Option<Vec<PlannedMove>>, ApiError> {
+    ) -> Result<Option<Vec<highwater_controller::PlannedMove>>, ApiError> {
         self.controller.catch_up().await;
         let image = self.partitions.cluster.image();
         let absence = self.controller.absence();

@@ -11,6 +11,7 @@ use highwater_proto::{ApiError, BrokerId, Reason, TopicIdPartition};
 
 use super::{Placement, audit_transfer, brokers, may_alter};
 use crate::confirmation::confirm_with_newest_image;
+use crate::metadata::broker_numbers;
 
 /// How long a replica that is in sync may take to become the leader.
 const ELECTION_WAIT: Duration = Duration::from_secs(10);
@@ -49,7 +50,7 @@ impl Placement {
                 .map(drop);
         };
         let coming = brokers(partition.coming().iter());
-        if coming == target {
+        if coming == broker_numbers(&target) {
             return Ok(());
         }
         if !allow_resize && coming.len() != target.len() {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_cluster::api_error;
 use highwater_cluster::unexpected;
@@ -11,88 +10,27 @@ use highwater_consensus::{self as raft, ReplicaId, ShardOperation};
 use highwater_controller::{Partition, Topic};
 use highwater_machines::{self as replica, HostedPartition, PartitionName, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
-use highwater_net::health::{Health, HealthFinding};
+use highwater_net::health::Health;
 use highwater_partition::{
     Command, PartitionRole, ProducerLimits, ProducerSummary, Response, State, compaction,
 };
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, ProducerId, Reason};
-use highwater_storage::{LogId, Offset};
-use highwater_topic::config_keys::{self, Setting};
+use highwater_proto::description::{
+    CompactionStatus, ConfigDetails, PartitionDescription, RemoteDescription, ReplicaDescription,
+    ReplicaState, TopicDescription,
+};
+use highwater_proto::{ApiError, Offset, PartitionIndex, Reason};
+use highwater_storage::LogId;
+use highwater_topic::config_keys;
 use tokio::time::Instant;
 
 use super::Topics;
-use crate::findings::too_many_producers;
-use crate::metadata::{Sources, replica_brokers, with_sources};
+use crate::findings::{describe_finding, too_many_producers};
+use crate::metadata::{Sources, broker_numbers, replica_brokers, with_sources};
 use crate::named;
 use crate::queues::retention_finding;
 
 /// Memory of a question to a partition, for the mailbox.
 const QUESTION_BYTES: usize = 64;
-
-/// The full description of a topic.
-#[derive(Clone, Debug)]
-pub struct TopicDescription {
-    pub topic: Arc<Topic>,
-    /// Empty for a caller without DescribeConfigs.
-    pub configs: Vec<Setting>,
-    pub partitions: Vec<PartitionDescription>,
-}
-
-/// One of its partitions.
-#[derive(Clone, Debug)]
-pub struct PartitionDescription {
-    pub index: PartitionIndex,
-    pub leader: Option<BrokerId>,
-    pub leader_epoch: u64,
-    /// The preferred leader first.
-    pub replicas: Vec<BrokerId>,
-    pub in_sync: Vec<BrokerId>,
-    pub log_start: Offset,
-    pub high_watermark: Offset,
-    /// Where the committed records end, if that is before the high watermark.
-    pub end_of_records: Option<Offset>,
-    pub log_bytes: u64,
-    pub remote: Option<RemoteDescription>,
-    /// Why the log that is here cannot be used, or its offsets are not those of the partition.
-    pub error: Option<ApiError>,
-    /// The replica that this broker has, or should.
-    pub replica: Option<LocalReplica>,
-}
-
-/// What object storage holds of a partition.
-#[derive(Clone, Copy, Debug)]
-pub struct RemoteDescription {
-    pub end: Offset,
-    pub bytes: u64,
-    /// The first offset on this broker's disk.
-    pub local_start: Offset,
-}
-
-/// The state of a replica on this broker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReplicaStanding {
-    Starting,
-    Leading,
-    Opening,
-    Following,
-    Leaderless,
-    Failed,
-}
-
-/// A replica on this broker.
-#[derive(Clone, Debug)]
-pub struct LocalReplica {
-    pub role: ReplicaStanding,
-    pub finding: Option<HealthFinding>,
-    pub compaction: Option<Arc<compaction::Status>>,
-    /// Compaction may have removed the tombstones below this offset.
-    pub deletes_expired_below: Offset,
-    pub high_watermark: Offset,
-    /// Where a transaction holds back readers of committed records, and its producer.
-    pub blocking: Option<(Offset, ProducerId)>,
-    pub newest_timestamp_ms: Option<i64>,
-    pub leaderless_for: Option<Duration>,
-}
 
 impl Topics {
     /// Waits briefly until this broker knows all acknowledged changes.
@@ -204,28 +142,34 @@ impl Topics {
                 .collect()
         });
         self.find_ends_of_records(&topic, &mut partitions).await;
-        Ok(TopicDescription {
-            configs: match caller.can(Permission::DescribeConfigs, Resource::Topic(name)) {
-                true => config_keys::describe(&topic.overrides),
-                false => Vec::new(),
-            },
-            topic,
+        let mut described = TopicDescription {
+            name: topic.name.clone(),
+            id: topic.id,
+            replication_factor: topic.replication_factor,
+            configs: BTreeMap::new(),
+            config_details: BTreeMap::new(),
             partitions,
-        })
+        };
+        if caller.can(Permission::DescribeConfigs, Resource::Topic(name)) {
+            add_configs(&mut described, &topic);
+        }
+        Ok(described)
     }
 
     async fn find_ends_of_records(&self, topic: &Topic, partitions: &mut [PartitionDescription]) {
         let hosted = self.partitions.hosted.load();
         let most = self.config.fetch.max_decompressed_bytes as usize;
-        let me = Some(self.partitions.me());
+        let me = Some(self.partitions.me().0);
         for partition in partitions.iter_mut().filter(|it| it.leader == me) {
-            let here = hosted.replica(topic.id, partition.index);
+            let here = hosted.replica(topic.id, PartitionIndex(partition.partition));
             let Some(log) = here.map(|here| Arc::clone(&here.log)) else {
                 continue;
             };
-            if log.may_end_in_gap(partition.high_watermark) {
+            let high_watermark = highwater_storage::Offset(partition.end.0);
+            if log.may_end_in_gap(high_watermark) {
                 let end = tokio::task::spawn_blocking(move || log.end_of_lag(most)).await;
-                partition.end_of_records = end.ok().filter(|end| *end < partition.high_watermark);
+                let end = end.ok().filter(|end| *end < high_watermark);
+                partition.trailing_gap_start = end.map(|end| Offset(end.0));
             }
         }
     }
@@ -244,6 +188,18 @@ impl Topics {
         for here in behind {
             here.await_leader(by).await;
         }
+    }
+}
+
+fn add_configs(described: &mut TopicDescription, topic: &Topic) {
+    for setting in config_keys::describe(&topic.overrides) {
+        let details = ConfigDetails {
+            is_override: setting.is_override,
+            documentation: setting.documentation.to_owned(),
+        };
+        let name = setting.name.to_owned();
+        described.config_details.insert(name.clone(), details);
+        described.configs.insert(name, setting.value);
     }
 }
 
@@ -270,17 +226,16 @@ fn describe(
 ) -> PartitionDescription {
     let (leader, term) = sources.leaders.of(partition, here);
     let in_sync = leader.map_or_else(Vec::new, |_| sources.leaders.in_sync(partition));
-    let offset = |of: fn(&HostedPartition) -> Offset| here.map(of).unwrap_or_default();
     let has_failed = here.is_some_and(|here| here.shared.role() == PartitionRole::Quarantined);
     PartitionDescription {
-        index,
-        leader,
+        partition: index.0,
+        leader: leader.map(u32::from),
         leader_epoch: term.0,
-        replicas: replica_brokers(partition),
-        in_sync,
-        log_start: offset(|here| here.log.start()),
-        high_watermark: offset(|here| here.shared.high_watermark()),
-        end_of_records: None,
+        replicas: broker_numbers(&replica_brokers(partition)),
+        in_sync_replicas: broker_numbers(&in_sync),
+        start: Offset(here.map_or(0, |here| here.log.start().0)),
+        end: Offset(here.map_or(0, |here| here.shared.high_watermark().0)),
+        trailing_gap_start: None,
         log_bytes: here.map_or(0, |here| here.log.size().bytes),
         remote: here.and_then(remote),
         error: (has_failed.then(quarantined)).or_else(|| leader.is_none().then(leaderless)),
@@ -291,9 +246,9 @@ fn describe(
 fn remote(here: &HostedPartition) -> Option<RemoteDescription> {
     let (start, remote) = (here.log.start(), here.shared.remote());
     (remote.end() > start).then(|| RemoteDescription {
-        end: remote.end(),
+        end: Offset(remote.end().0),
         bytes: remote.bytes(start),
-        local_start: here.log.start_on_disk(),
+        local_start: Offset(here.log.start_on_disk().0),
     })
 }
 
@@ -303,31 +258,32 @@ fn replica(
     health: &Health,
     limits: &ProducerLimits,
     id: ReplicaId,
-) -> LocalReplica {
+) -> ReplicaDescription {
     let finding = health.finding_of(LogId(id.0));
     let Some(here) = here else {
-        return LocalReplica {
-            role: match finding {
-                Some(_) => ReplicaStanding::Failed,
-                None => ReplicaStanding::Starting,
+        return ReplicaDescription {
+            state: match finding {
+                Some(_) => ReplicaState::Failed,
+                None => ReplicaState::Starting,
             },
-            finding,
+            finding: finding.map(describe_finding),
             compaction: None,
             deletes_expired_below: Offset(0),
             high_watermark: Offset(0),
-            blocking: None,
+            last_stable_offset: None,
+            blocking_producer_id: None,
             newest_timestamp_ms: None,
             leaderless_for: None,
         };
     };
-    let role = match here.shared.role() {
-        PartitionRole::Serving { .. } => ReplicaStanding::Leading,
-        PartitionRole::Opening { .. } => ReplicaStanding::Opening,
+    let state = match here.shared.role() {
+        PartitionRole::Serving { .. } => ReplicaState::Leading,
+        PartitionRole::Opening { .. } => ReplicaState::Opening,
         PartitionRole::Following {
             leader: Some(_), ..
-        } => ReplicaStanding::Following,
-        PartitionRole::Following { leader: None, .. } => ReplicaStanding::Leaderless,
-        PartitionRole::Quarantined => ReplicaStanding::Failed,
+        } => ReplicaState::Following,
+        PartitionRole::Following { leader: None, .. } => ReplicaState::Leaderless,
+        PartitionRole::Quarantined => ReplicaState::Failed,
     };
     let (newest, high_watermark) = (here.log.local_max_timestamp(), here.shared.high_watermark());
     let stable = here.shared.last_stable_offset();
@@ -340,17 +296,28 @@ fn replica(
     let refusal = here.shared.producer_refusal(limits);
     let finding = finding.or_else(|| health.damaged_ranges_of(LogId(id.0)));
     let finding = finding.or_else(|| refusal.map(too_many_producers));
-    LocalReplica {
-        role,
-        finding: finding.or_else(|| retention_finding(here)),
-        compaction: here.shared.compaction(),
-        deletes_expired_below: here.shared.delete_horizon().expired_below(),
-        high_watermark,
-        blocking: oldest
-            .filter(|_| stable < high_watermark)
-            .map(|id| (stable, id)),
+    let finding = finding.or_else(|| retention_finding(here));
+    let blocking_producer = oldest.filter(|_| stable < high_watermark);
+    ReplicaDescription {
+        state,
+        finding: finding.map(describe_finding),
+        compaction: here.shared.compaction().as_deref().map(compaction_status),
+        deletes_expired_below: Offset(here.shared.delete_horizon().expired_below().0),
+        high_watermark: Offset(high_watermark.0),
+        last_stable_offset: blocking_producer.map(|_| Offset(stable.0)),
+        blocking_producer_id: blocking_producer.map(i64::from),
         newest_timestamp_ms: newest.filter(|newest| *newest >= 0),
         leaderless_for: here.shared.leaderless_for(),
+    }
+}
+
+fn compaction_status(status: &compaction::Status) -> CompactionStatus {
+    CompactionStatus {
+        code: status.activity.code().to_owned(),
+        message: status.to_string(),
+        clean_offset: Offset(status.clean_offset.0),
+        dirty_bytes: status.dirty_bytes,
+        awaited_brokers: status.awaited_brokers.iter().map(|id| id.0).collect(),
     }
 }
 

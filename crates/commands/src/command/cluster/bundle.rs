@@ -14,7 +14,7 @@ use futures::{StreamExt as _, stream};
 use highwater_client::{Admin, BrokerDescription, Topology, question};
 use highwater_diagnosis::view::cluster::{self, Health, Info};
 use highwater_diagnosis::view::group::Listed;
-use highwater_diagnosis::view::topic::{Moving, Topic};
+use highwater_diagnosis::view::topic::Topic;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
@@ -76,7 +76,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         "placement": placement,
         "topics": topics,
         "groups": groups.map(|all| Vec::from_iter(all.into_iter().map(Listed::from))),
-        "moves": moves.map(|all| Vec::from_iter(all.into_iter().map(Moving::from))),
+        "moves": moves,
     });
     write(&path, &bundle).map_err(|error| {
         Failure::new(format!("cannot write {}", path.display()), error)

@@ -40,7 +40,7 @@ fn text(health: &Health) -> String {
     let mut table = Table::new(["STATE", "BROKER", "REASON", "WHAT"]);
     for finding in &health.findings {
         table.row([
-            &finding.state,
+            &finding.state().name(),
             &finding
                 .broker
                 .map_or(String::new(), |broker| broker.to_string()),

@@ -8,7 +8,6 @@ use highwater_client::{
     Admin, BrokerDescription, Moves, OngoingMove, PartitionPlacement, PlannedMove,
 };
 use highwater_controller::{BrokerId, Racks};
-use highwater_diagnosis::view::topic::Moving;
 use highwater_terminal::{Progress, Table, counted, parse_partition};
 use serde::Serialize;
 
@@ -112,7 +111,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 impl Planned {
     /// Whether a move that is under way is this one.
     pub(super) fn is(&self, moving: &OngoingMove) -> bool {
-        (&self.topic, self.partition) == (&moving.plan.topic, moving.plan.partition)
+        (&self.topic, self.partition) == (&moving.topic, moving.partition)
     }
 }
 
@@ -176,8 +175,8 @@ pub(crate) async fn wait<T>(
             progress.finish();
             return Ok(());
         }
-        for broker in brokers(admin, &moves[0].plan.topic).await {
-            let is_needed = || moves.iter().any(|it| it.plan.to.contains(&broker.id));
+        for broker in brokers(admin, &moves[0].topic).await {
+            let is_needed = || moves.iter().any(|it| it.to.contains(&broker.id));
             if !broker.is_up && is_needed() && named.insert(broker.id) {
                 tell(&format!(
                     "waiting for broker {}, which is down\n",
@@ -239,7 +238,6 @@ pub(crate) async fn list(context: &CommandContext) -> Result<(), Failure> {
     let admin = context.connect(WHAT).await?.admin();
     let moves = View::new(&admin, context).moves(None).await;
     let moves = moves.map_err(|error| explain(WHAT, &error))?;
-    let moves: Vec<_> = moves.into_iter().map(Moving::from).collect();
     if moves.is_empty() {
         context.note("no partition is being moved");
     }
@@ -247,7 +245,7 @@ pub(crate) async fn list(context: &CommandContext) -> Result<(), Failure> {
 }
 
 /// Moves that are under way, for people.
-pub(crate) fn moving_table(moves: &[Moving]) -> String {
+pub(crate) fn moving_table(moves: &[OngoingMove]) -> String {
     if moves.is_empty() {
         return String::new();
     }
@@ -262,9 +260,9 @@ pub(crate) fn moving_table(moves: &[Moving]) -> String {
         "STATE",
     ]);
     for moving in moves {
-        let copied = match (moving.entries_copied, moving.entries) {
-            (Some(copied), Some(entries)) => format!("{copied}/{entries}"),
-            _ => String::new(),
+        let copied = match moving.progress {
+            Some(progress) => format!("{}/{}", progress.entries_copied, progress.entries),
+            None => String::new(),
         };
         table.row([
             &moving.topic,
@@ -274,7 +272,7 @@ pub(crate) fn moving_table(moves: &[Moving]) -> String {
             &joined(&moving.adding),
             &joined(&moving.removing),
             &copied,
-            &if moving.cancelled {
+            &if moving.is_cancelled {
                 "being undone"
             } else {
                 "moving"

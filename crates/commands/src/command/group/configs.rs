@@ -1,7 +1,7 @@
 //! `highwater group configs`
 
 use clap::Args;
-use highwater_diagnosis::view::queue::Config;
+use highwater_client::GroupConfig;
 use highwater_terminal::Table;
 
 use crate::config_value::with_meaning;
@@ -24,18 +24,17 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect(&what).await?.admin();
     let configs = admin.group_configs(&options.group).await;
     let configs = configs.map_err(|error| explain(&what, &error))?;
-    let configs = Vec::from_iter(configs.into_iter().map(Config::from));
     context.answer(|| text(&configs), || &configs)
 }
 
-fn text(configs: &[Config]) -> String {
+fn text(configs: &[GroupConfig]) -> String {
     let mut table = Table::new(["CONFIG", "VALUE", "SOURCE", "MEANING"]);
     for config in configs {
         table.row([
             &config.name,
             &shown(&config.name, &config.value),
-            &config.source,
-            &config.documentation,
+            &config.source(),
+            &config.help,
         ]);
     }
     table.to_string()

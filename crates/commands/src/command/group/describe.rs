@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use highwater_client::Admin;
 use highwater_client::age::span;
+use highwater_client::{Admin, GroupConfig};
 use highwater_diagnosis::view::group::{Group, Share};
-use highwater_diagnosis::view::queue::{Config, Queue};
+use highwater_diagnosis::view::queue::Queue;
 use highwater_terminal::{Summary, Table, section};
 
 use super::configs::shown;
@@ -50,11 +50,15 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 /// The configs that a group sets. If they cannot be read, a note says why.
-async fn set_configs(admin: &Admin, group: &str, context: &CommandContext) -> Option<Vec<Config>> {
+async fn set_configs(
+    admin: &Admin,
+    group: &str,
+    context: &CommandContext,
+) -> Option<Vec<GroupConfig>> {
     match admin.group_configs(group).await {
         Ok(configs) => {
             let set = configs.into_iter().filter(|config| config.is_set);
-            Some(set.map(Config::from).collect())
+            Some(set.collect())
         }
         Err(error) => {
             let what = format!("the configs of group \"{group}\" are left out");
@@ -273,7 +277,7 @@ fn obstacle(queue: &Queue) -> Option<&str> {
     }
 }
 
-fn configs_table(configs: &[Config]) -> Table {
+fn configs_table(configs: &[GroupConfig]) -> Table {
     let mut table = Table::new(["CONFIG", "VALUE"]);
     for config in configs {
         table.row([&config.name, &shown(&config.name, &config.value)]);

@@ -58,8 +58,8 @@ impl From<LostRecords> for Lost {
         Self {
             topic: lost.topic,
             partition: lost.partition,
-            start_offset: lost.offsets.start,
-            end_offset: lost.offsets.end,
+            start_offset: lost.start_offset,
+            end_offset: lost.end_offset,
             path: lost.path,
             reason: lost.reason,
         }

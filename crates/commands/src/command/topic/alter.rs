@@ -143,7 +143,7 @@ async fn wait_for_replicas(
     const WHAT: &str = "cannot wait for the replicas";
     let resized = changed.iter().filter(|change| change.config == REPLICAS);
     let topics = Vec::from_iter(resized.map(|change| &change.topic));
-    moves::wait(admin, WHAT, &topics, |topic, it| **topic == it.plan.topic).await?;
+    moves::wait(admin, WHAT, &topics, |topic, it| **topic == it.topic).await?;
     let has_arrived = |it: &PartitionPlacement| u32::try_from(it.replicas.len()).ok() == replicas;
     for topic in topics {
         if let Err(failure) = moves::check_arrived(admin, WHAT, topic, has_arrived).await {

@@ -1,10 +1,10 @@
 //! How far the partitions of a compacted topic are cleaned, for `topic describe`.
 
-use highwater_diagnosis::view::topic::Compaction;
+use highwater_client::CompactionStatus;
 use highwater_terminal::{Table, human_bytes, section};
 
 /// The section of a description; empty if there is nothing to say.
-pub(super) fn text<'a>(partitions: impl Iterator<Item = (u32, &'a Compaction)>) -> String {
+pub(super) fn text<'a>(partitions: impl Iterator<Item = (u32, &'a CompactionStatus)>) -> String {
     let mut partitions = partitions.peekable();
     if partitions.peek().is_none() {
         return String::new();

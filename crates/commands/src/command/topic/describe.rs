@@ -71,8 +71,8 @@ async fn add_moves(view: &View<'_>, described: &mut [Topic], context: &CommandCo
         .map(|topic| (&topic.topic, &mut topic.moves));
     let mut topics: HashMap<_, _> = topics.collect();
     for moving in moves {
-        if let Some(moves) = topics.get_mut(&moving.plan.topic) {
-            moves.push(moving.into());
+        if let Some(moves) = topics.get_mut(&moving.topic) {
+            moves.push(moving);
         }
     }
 }
@@ -97,7 +97,7 @@ fn text_of(topic: &Topic) -> String {
     let compacted = topic
         .partitions
         .iter()
-        .filter_map(|one| Some((one.partition, one.compaction.as_ref()?)));
+        .filter_map(|one| Some((one.partition, one.compaction()?)));
     let compaction = compaction::text(compacted);
     let remote = remote_text(topic);
     let moves = if topic.moves.is_empty() {
@@ -125,9 +125,9 @@ fn remote_text(topic: &Topic) -> String {
         if let Some(remote) = &partition.remote {
             table.row([
                 &partition.partition,
-                &remote.end_offset,
+                &remote.end,
                 &human_bytes(remote.bytes),
-                &remote.local_start_offset,
+                &remote.local_start,
             ]);
         }
     }
@@ -156,7 +156,7 @@ fn partitions_table(topic: &Topic) -> Table {
     ]);
     for partition in &topic.partitions {
         // Without a leader, a broker that has no replica tells offsets of 0.
-        let is_known = partition.error.is_none() || partition.high_watermark > 0;
+        let is_known = partition.error.is_none() || partition.end.0 > 0;
         let known = |text: String| if is_known { text } else { "-".to_owned() };
         table.row([
             &partition.partition,
@@ -165,11 +165,11 @@ fn partitions_table(topic: &Topic) -> Table {
                 .map_or("none".into(), |broker| broker.to_string()),
             &partition.leader_epoch,
             &joined(&partition.replicas),
-            &joined(&partition.in_sync),
-            &known(partition.log_start_offset.to_string()),
-            &known(partition.high_watermark.to_string()),
+            &joined(&partition.in_sync_replicas),
+            &known(partition.start.to_string()),
+            &known(partition.end.to_string()),
             &known(human_bytes(partition.log_bytes)),
-            &partition.error.as_deref().unwrap_or_default(),
+            &partition.error.as_ref().map_or("", |error| &error.message),
         ]);
     }
     table
