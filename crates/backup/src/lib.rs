@@ -20,6 +20,8 @@ pub mod order;
 mod repair;
 mod root;
 mod seed;
+#[cfg(any(test, feature = "testing"))]
+mod sim_bucket;
 mod verify;
 mod writer;
 

@@ -11,6 +11,7 @@
 mod chunk;
 mod footer;
 mod object;
+#[cfg(any(test, feature = "testing"))]
 mod sim_bucket;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ pub use footer::{Footer, page};
 use highwater_proto::internal::v1 as wire;
 use highwater_storage::{Offset, Term};
 pub use object::{Name, Object, Span};
+#[cfg(any(test, feature = "testing"))]
 pub use sim_bucket::SimBucket;
 
 /// The recorded objects of a partition.

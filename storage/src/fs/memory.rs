@@ -6,7 +6,7 @@
 //! when bytes are first written.
 //!
 //! What it leaves out: there is no page cache, so a sync has nothing to do, and only a lack of
-//! space causes errors. [`SimFs`](super::SimFs) models failures. A slice of a map is a copy.
+//! space causes errors. `SimFs` models failures. A slice of a map is a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -2,7 +2,8 @@
 //!
 //! All that storage wants of a file system is in three traits: [`Fs`] (names), [`File`] (bytes) and
 //! [`Map`] (bytes read without a copy). [`RealFs`] is the operating system. [`MemoryFs`] is memory
-//! that ends with the process. [`SimFs`] models a page cache and a disk that fail, for tests.
+//! that ends with the process. With the feature `testing`, `SimFs` models a page cache and a disk
+//! that fail.
 //!
 //! What the traits leave out is left out on purpose:
 //!
@@ -29,6 +30,7 @@ mod overlay;
 mod real;
 #[cfg(target_os = "linux")]
 mod sendfile;
+#[cfg(any(test, feature = "testing"))]
 mod sim;
 mod spares;
 mod unwritten;
@@ -51,6 +53,7 @@ pub(crate) use overlay::OverlayFs;
 pub use real::RealFs;
 #[cfg(target_os = "linux")]
 pub use sendfile::FileRegion;
+#[cfg(any(test, feature = "testing"))]
 pub use sim::{CrashMode, Fault, Image, SimFs};
 pub use unwritten::Unwritten;
 

@@ -1,8 +1,9 @@
 //! Crates depend only on those below them.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 
-use crate::metadata;
+use crate::{metadata, root};
 
 /// Which crate of ours may use which.
 const CRATE_EDGES: &[(&str, &[&str])] = &[
@@ -282,11 +283,38 @@ fn crates_depend_only_downward() {
         seen += 1;
         for dependency in package["dependencies"].as_array().expect("dependencies") {
             let target = dependency["name"].as_str().expect("name");
-            if target.starts_with("highwater") && !edges.iter().any(|edge| edge == target) {
+            // A crate depends on itself to give its own tests a feature.
+            let is_allowed = target == name || edges.iter().any(|edge| edge == target);
+            if target.starts_with("highwater") && !is_allowed {
                 wrong.push(format!("{name} -> {target}"));
             }
         }
     }
     assert_eq!(seen, allowed.len(), "a crate of CRATE_EDGES is gone");
     assert!(wrong.is_empty(), "edges that the design forbids: {wrong:?}");
+}
+
+#[test]
+fn programs_are_built_without_code_for_tests() {
+    let output = Command::new(env!("CARGO"))
+        .args(["tree", "--locked", "--edges", "normal", "--prefix", "none"])
+        .args(["--format", "{p} features={f}"])
+        .current_dir(root())
+        .output()
+        .expect("cargo tree runs");
+    let tree = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        tree.contains("highwater-storage"),
+        "cargo tree: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let is_for_tests = |line: &&str| {
+        let features = line.split_once(" features=");
+        features.is_some_and(|(_, features)| features.contains("testing"))
+    };
+    let wrong: Vec<_> = tree.lines().filter(is_for_tests).collect();
+    assert!(
+        wrong.is_empty(),
+        "enable `testing` only in dev-dependencies: {wrong:?}"
+    );
 }
