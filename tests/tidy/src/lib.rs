@@ -12,8 +12,11 @@ use serde_json::Value;
 
 /// The folders at the top that hold Rust.
 const SOURCE_FOLDERS: &[&str] = &[
-    "broker", "cli", "client", "crates", "proto", "storage", "streams", "tests",
+    "broker", "cli", "client", "crates", "patches", "proto", "storage", "streams", "tests",
 ];
+
+/// The folders with generated code, which the rules do not apply to.
+const GENERATED: &[&str] = &["proto/generated", "patches/protobuf-build/generated"];
 
 /// Names that say nothing about what is inside.
 const EMPTY_NAMES: &[&str] = &[
@@ -76,7 +79,7 @@ fn collect(folder: &Path, found: &mut Vec<(String, String)>) {
         .collect();
     entries.sort();
     for path in entries {
-        if path.is_dir() && !path.ends_with("proto/generated") {
+        if path.is_dir() && !GENERATED.iter().any(|folder| path.ends_with(folder)) {
             collect(&path, found);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let name = path
