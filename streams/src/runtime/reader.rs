@@ -17,9 +17,6 @@ use crate::task::read_records;
 use crate::topic::key_bytes;
 use crate::{Key, Time, Topic, Value};
 
-/// A partition that was not read for this long is read anew: brokers of 0.1.1 do not tell which
-/// deletes have expired.
-const STALE_AFTER: Duration = Duration::from_hours(1);
 /// No delete is written, compacted and dropped within this.
 const MOMENT: Duration = Duration::from_secs(1);
 
@@ -254,7 +251,7 @@ impl Rows {
     /// `is_same_log` is what a question has found about the rows that were known at `asked_at`. It
     /// does not apply to those that another question has begun since.
     fn can_go_on(&self, asked_at: Instant, is_same_log: bool) -> bool {
-        self.began_at > asked_at || (is_same_log && self.has_answered_within(STALE_AFTER))
+        self.began_at > asked_at || is_same_log
     }
 
     fn has_answered_within(&self, span: Duration) -> bool {

@@ -11,10 +11,11 @@ use crate::{BoxError, Time};
 /// A batch is closed at this size, unless one record is larger.
 const BATCH_BYTES: usize = 512 << 10;
 
-/// Brokers of version 0.1.1 refuse more by default, which would fail every commit.
-const MAX_KEY_BYTES: usize = (64 << 10) - 1;
+/// Bounds the memory of an event: a header can take two bytes in a batch, and far more decoded.
 pub(super) const MAX_HEADERS: usize = 1024;
-const MAX_HEADER_BYTES: usize = 240 << 10;
+
+/// The longest key that a checkpoint on disk can hold.
+const MAX_STORED_KEY_BYTES: usize = (64 << 10) - 1;
 
 /// What the brokers accept in a topic.
 #[derive(Clone, Copy, Debug)]
@@ -88,7 +89,9 @@ impl TopicWriter {
         partition: u32,
         record: &NewRecord<'_>,
     ) -> Result<(), BoxError> {
-        check_parts(record)?;
+        if record.headers.len() > MAX_HEADERS {
+            return Err(format!("it has more than {MAX_HEADERS} headers").into());
+        }
         if self.limits.needs_key && record.key.is_none() {
             return Err(format!("it has no key, and {} is compacted", self.topic).into());
         }
@@ -139,20 +142,6 @@ impl TopicWriter {
     }
 }
 
-fn check_parts(record: &NewRecord<'_>) -> Result<(), String> {
-    let sizes = record
-        .headers
-        .iter()
-        .map(|header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len()));
-    if record.key.is_some_and(|key| key.len() > MAX_KEY_BYTES) {
-        Err(format!("its key has more than {MAX_KEY_BYTES} bytes"))
-    } else if record.headers.len() > MAX_HEADERS || sizes.sum::<usize>() > MAX_HEADER_BYTES {
-        Err("its headers are too large".to_owned())
-    } else {
-        Ok(())
-    }
-}
-
 /// The changes of one commit, both as batches for the state log and for the task's own store.
 pub(crate) struct StateLog {
     pub(super) writer: TopicWriter,
@@ -163,6 +152,9 @@ pub(crate) struct StateLog {
 
 impl StateLog {
     pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BoxError> {
+        if key.len() > MAX_STORED_KEY_BYTES {
+            return Err(format!("its key has more than {MAX_STORED_KEY_BYTES} bytes").into());
+        }
         self.changes.push((key.into(), value.map(Box::from)));
         self.writer
             .write(self.partition, self.time, Some(key), value, &[])

@@ -229,12 +229,24 @@ async fn count_on_three_brokers(lose: impl AsyncFnOnce(Broker)) {
 }
 
 #[tokio::test]
-async fn keys_that_are_too_long_for_state_or_for_the_broker_are_dead() {
+async fn keys_that_are_too_long_for_state_are_dead() {
     let cluster = Cluster::new(1).await;
     let line = format!("a {} {}", "y".repeat(65_535), "z".repeat(70_000));
     cluster.send_to("in", "k", &line, at("10:00")).await;
     assert_eq!(cluster.run(word_count(app())).await.dead, 2);
     assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn an_output_takes_a_key_that_is_too_long_for_state() {
+    let cluster = Cluster::new(1).await;
+    let key = "k".repeat(70_000);
+    cluster.send_to("in", &key, "value", at("10:00")).await;
+    let app = app();
+    app.stream(&text("in")).to(&text("out"));
+    assert_eq!(cluster.run(app).await.dead, 0);
+    let [record] = cluster.records("out").await.try_into().unwrap();
+    assert_eq!(record.key, Some(key.into()));
 }
 
 #[tokio::test]
