@@ -1,5 +1,5 @@
-//! The records that are locked for a worker, from their delivery until their verdict is answered.
-//! Pure.
+//! The records that are locked for a worker, from their delivery until the broker has answered
+//! their acknowledgement. Pure.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -30,7 +30,7 @@ pub(super) struct Taken {
     pub(super) at: Instant,
 }
 
-/// A record that runs alone. From its delivery until its verdict, no other is taken or handed out.
+/// A record that runs alone. No other record is acquired or handed out until it is settled.
 #[derive(Debug)]
 struct Suspect {
     place: Place,
@@ -43,7 +43,7 @@ struct Suspect {
 
 /// See the module.
 ///
-/// Invariant: `held` has the records that are `ready`, the suspect, and the jobs without a verdict.
+/// Invariant: `held` has the records that are `ready`, the suspect, and the unsettled jobs.
 #[derive(Debug, Default)]
 pub(super) struct Holdings {
     /// How many more jobs the program wants. Each that is handed out lowers it.
@@ -127,7 +127,7 @@ impl Holdings {
         Ok(taken)
     }
 
-    /// Takes the verdict on a record. Only the first counts.
+    /// Queues the acknowledgement of a record. Only the first one counts.
     pub(super) fn settle(
         &mut self,
         place: &Place,
@@ -139,8 +139,8 @@ impl Holdings {
         if let Some((place, _)) = self.held.remove_entry(place) {
             self.outbox.put(Entry::new(place, verdict, reply, now));
         } else if let Some(reply) = reply {
-            let problem = "the job has a verdict already, since its worker was closed or its \
-                           handler has returned. Retrying does not help; give it before that";
+            let problem = "the job is acknowledged already, because its worker was closed or its \
+                           handler has returned. Retrying does not help; acknowledge it earlier";
             let error = ApiError::new(Reason::InvalidRecordState, problem);
             drop(reply.send(Err(place.queue.error(error))));
         }
@@ -176,7 +176,7 @@ impl Holdings {
     }
 
     /// Lets a waiting suspect run if no other record is locked for this worker, and returns whether
-    /// it does. Call it while no verdict is on its way to a broker.
+    /// it does. Call it while no acknowledgement is on its way to a broker.
     pub(super) fn admit_suspect(&mut self) -> bool {
         let Some(suspect) = self.suspect.as_mut().filter(|it| !it.is_alone) else {
             return false;
@@ -210,7 +210,7 @@ impl Holdings {
         }
         for place in overdue {
             let problem = format!(
-                "the job at offset {} has no verdict after {} s, so its lock ends; if it needs \
+                "the job at offset {} is not finished after {} s, so its lock ends; if it needs \
                  that long, raise `max_processing` (`--max-processing` of `queue work`)",
                 place.offset,
                 max_processing.as_secs_f64()
@@ -234,7 +234,7 @@ impl Holdings {
             let was_applied = entry.may_be_applied
                 && matches!(entry.verdict, Verdict::Release(_) | Verdict::GiveBack);
             match error {
-                // One lost lock must not cost the verdicts of its neighbours.
+                // One lost lock must not fail the acknowledgements of its neighbours.
                 Some(_) if is_merged => {
                     entry.goes_alone = true;
                     self.outbox.put(entry);
@@ -249,7 +249,7 @@ impl Holdings {
     }
 
     /// An attempt to send an acknowledgement has failed. It is repeated if that can help, until
-    /// its verdicts are older than `patience`.
+    /// its entries are older than `patience`.
     pub(super) fn unanswered(
         &mut self,
         Run(entries): Run,
@@ -266,8 +266,8 @@ impl Holdings {
                 self.outbox.put(entry);
             } else if entry.verdict != Verdict::Renew {
                 let problem = format!(
-                    "the verdict on offset {} was not confirmed within {} s, so the record may be \
-                     delivered again; the last attempt: {error}",
+                    "the acknowledgement of offset {} was not confirmed within {} s, so the record \
+                     may be delivered again; the last attempt: {error}",
                     entry.place.offset,
                     patience.as_secs_f64()
                 );
@@ -287,7 +287,7 @@ impl Holdings {
         }
     }
 
-    /// Stops renewing a lock. The job can still get its verdict, on which the broker decides.
+    /// Stops renewing a lock. The job can still be acknowledged, which the broker may refuse.
     fn lose_lock(&mut self, place: &Place, error: ApiError) {
         if self.held.get_mut(place).and_then(Option::take).is_some() {
             self.untold.get_or_insert((0, place.queue.error(error))).0 += 1;
@@ -313,7 +313,7 @@ impl Holdings {
         self.is_closing
     }
 
-    /// Whether no record is held, and no verdict waits to be sent.
+    /// Whether no record is held, and no acknowledgement waits to be sent.
     pub(super) fn is_empty(&self) -> bool {
         self.held.is_empty() && self.outbox.is_empty()
     }
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_with_an_unknown_outcome_is_repeated() {
+    fn an_acknowledgement_with_an_unknown_outcome_is_repeated() {
         let now = Instant::now();
         let cut = ApiError::new(Reason::NetworkException, "");
         let lost = ApiError::new(Reason::InvalidRecordState, "");

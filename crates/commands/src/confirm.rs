@@ -49,6 +49,18 @@ impl Consent {
         self.ask(what, &format!("At {cluster}: {deed}?"))
     }
 
+    /// Shows the `effects` of a `deed`, and then asks as [`Self::ask_of_cluster`] does.
+    pub(crate) fn ask_with_effects(
+        &self,
+        context: &CommandContext,
+        what: &str,
+        deed: &str,
+        effects: &str,
+    ) -> Result<(), Failure> {
+        context.note(effects.trim_end());
+        self.ask_of_cluster(context, what, deed)
+    }
+
     /// Whether [`Self::ask_of_cluster`] waits for an answer, during which the cluster may change.
     pub(crate) fn is_awaited(&self, context: &CommandContext) -> bool {
         context.embedded.is_none() && !self.yes && is_anybody_there()

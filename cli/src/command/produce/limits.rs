@@ -48,7 +48,7 @@ impl LimitConfigs {
             is_compacted: config("cleanup.policy").contains("compact"),
             ..Self::default()
         };
-        // Otherwise the broker compresses the batch anew, to a size that is not known here.
+        // Otherwise the broker compresses the batch again, to a size that is not known here.
         if config("compression.type") == "producer" {
             limits.max_batch_bytes = config("max.message.bytes").parse().ok();
         }

@@ -44,7 +44,8 @@ impl<S: Unpin> Revocable<S> {
         if !tls.source.has_lists_of_brokers() {
             return Self::never(stream);
         }
-        let (tls, shown_at) = (tls.clone(), UnixTime::now());
+        let tls = tls.clone();
+        let shown_at = UnixTime::now();
         Self::until(stream, async move {
             wait_for(&tls, |material| material.disowns_broker(&chain, shown_at)).await;
             let brokers = chain.first().map(brokers_named).unwrap_or_default();
@@ -60,7 +61,8 @@ impl<S: Unpin> Revocable<S> {
         if chain.is_empty() || !tls.source.has_lists_of_clients() {
             return Self::never(stream);
         }
-        let (tls, shown_at) = (tls.clone(), UnixTime::now());
+        let tls = tls.clone();
+        let shown_at = UnixTime::now();
         Self::until(stream, async move {
             wait_for(&tls, |material| material.disowns_client(&chain, shown_at)).await;
             warn!(

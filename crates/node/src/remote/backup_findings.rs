@@ -22,7 +22,8 @@ const PATIENT_INTERVALS: u32 = 3;
 impl Jobs {
     pub(super) fn backup_findings(&self) -> Vec<HealthFinding> {
         let image = self.parts.cluster.image();
-        let (backup, metrics) = (image.backup(), &self.parts.metrics);
+        let backup = image.backup();
+        let metrics = &self.parts.metrics;
         let time_ms = backup.newest_restorable().map_or(0, |it| it.time_ms);
         metrics.point_time.set(time_ms / 1_000);
         let mut findings = Vec::from_iter(lock(&self.restore_failure).as_ref().map(stuck_restore));
@@ -57,7 +58,8 @@ fn stuck_restore(stuck: &Stuck) -> HealthFinding {
 }
 
 fn old_point(backup: &Backup, notes: &Notes, interval: Duration) -> Option<HealthFinding> {
-    let (newest, directed) = (backup.newest_restorable(), notes.since.elapsed());
+    let newest = backup.newest_restorable();
+    let directed = notes.since.elapsed();
     let age = newest.map_or(directed, |it| {
         Duration::from_millis(now_ms().saturating_sub(it.time_ms).try_into().unwrap_or(0))
     });

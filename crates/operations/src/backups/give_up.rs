@@ -89,12 +89,9 @@ fn check_backup(image: &ClusterImage) -> Result<(), ApiError> {
             "the cluster has no backup yet: it begins with the first uploaded topic",
         ));
     }
-    if !image.has_feature(Feature::SafeDefaults) {
-        return Err(refused(
-            "this needs a higher feature level: run highwater cluster upgrade",
-        ));
-    }
-    Ok(())
+    image
+        .check_feature_level(Feature::SafeDefaults.level())
+        .map_err(|error| api_error::of_controller(&error))
 }
 
 /// The deleted topics that have uploaded objects, with their names as far as the newest exact point

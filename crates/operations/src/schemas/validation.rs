@@ -268,7 +268,8 @@ impl PartCheck {
     }
 
     fn error(&self, number: u64, problem: &Problem) -> ApiError {
-        let (part, subject) = (self.part, self.subjects.name());
+        let part = self.part;
+        let subject = self.subjects.name();
         let problem = match problem {
             Problem::Unframed => format!(
                 "names no schema: write it with a serializer of the schema registry, or with a \

@@ -13,20 +13,12 @@ impl Topics {
         let Some(key) = keys.find(|key| configs.contains_key(key.name)) else {
             return Ok(());
         };
-        if self
-            .partitions
-            .cluster
-            .image()
-            .has_feature(Feature::SafeDefaults)
-        {
-            return Ok(());
-        }
-        let message = format!(
-            "the config {} needs feature level {}: upgrade all brokers, then run `highwater \
-             cluster upgrade`",
-            key.name,
-            Feature::SafeDefaults.level()
-        );
-        Err(ApiError::new(Reason::InvalidConfig, message))
+        let image = self.partitions.cluster.image();
+        image
+            .check_feature_level(Feature::SafeDefaults.level())
+            .map_err(|error| {
+                let message = format!("cannot set the config {}: {error}", key.name);
+                ApiError::new(Reason::InvalidConfig, message)
+            })
     }
 }

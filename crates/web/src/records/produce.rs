@@ -73,7 +73,8 @@ pub(crate) async fn produce(
     body: Vec<u8>,
     mut paid: Paid,
 ) -> Result<Document, Error> {
-    let (topic, admin) = (call.topic()?, call.user.client.admin());
+    let topic = call.topic()?;
+    let admin = call.user.client.admin();
     let what = format!("cannot produce to \"{topic}\"");
     let idempotent = IdempotentRequest::of(call, &body)?;
     let encoding = Encoding::new(&call.user.client.schemas(), &schema_options(call)?).await?;
@@ -118,7 +119,8 @@ pub(crate) async fn produce(
 fn write_outcome(outcome: &Outcome, out: &mut Vec<u8>) -> std::io::Result<()> {
     match outcome {
         Ok(stored) => {
-            let (partition, offset) = (stored.partition, json!(stored.offset));
+            let partition = stored.partition;
+            let offset = json!(stored.offset);
             write!(out, r#"{{"partition":{partition},"offset":{offset}}}"#)
         }
         Err(refusal) => {
@@ -198,7 +200,8 @@ async fn decode(
 
 fn options(call: &Call<'_>) -> Result<(Format, InputOptions), Error> {
     let parameters = &call.parameters;
-    let (key, key_field) = (parameters.text("key")?, parameters.text("key_field")?);
+    let key = parameters.text("key")?;
+    let key_field = parameters.text("key_field")?;
     let keeps_partitions = parameters.flag("keep_partitions")?;
     let format = match parameters.text("format")?.as_deref() {
         None | Some("json") if key.is_none() => Format::Json,
@@ -258,7 +261,8 @@ fn in_own_words(text: String) -> String {
 
 async fn send(user: &User, topic: &str, records: Vec<InputRecord>) -> Result<Vec<Outcome>, Error> {
     // A broker refuses a batch as a whole, so none may hold the records of two requests.
-    let (producer, turn) = (user.producer()?, user.sending.lock().await);
+    let producer = user.producer()?;
+    let turn = user.sending.lock().await;
     // This only closes the open batches. Its outcome is that of earlier requests.
     drop(producer.flush().now_or_never());
     let mut deliveries = Vec::with_capacity(records.len());
@@ -285,10 +289,8 @@ async fn send(user: &User, topic: &str, records: Vec<InputRecord>) -> Result<Vec
 
 /// The error of the first record that failed, with the outcome of each.
 fn partial(first: &Refusal, what: &str, outcomes: &[Outcome], json: &[u8]) -> Error {
-    let (failed, all) = (
-        outcomes.iter().filter(|it| it.is_err()).count(),
-        outcomes.len(),
-    );
+    let failed = outcomes.iter().filter(|it| it.is_err()).count();
+    let all = outcomes.len();
     let message = format!("{what}: {} ({failed} of {all} records)", first.error);
     let mut error = Error::new(&first.error, message);
     if let Some(status) = first.status {

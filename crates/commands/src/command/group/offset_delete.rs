@@ -51,7 +51,8 @@ struct Forgotten {
 
 /// Forgets the committed offsets of a topic, or deletes the queues in it.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let (group, topic) = (options.group.as_str(), options.topic.as_str());
+    let group = options.group.as_str();
+    let topic = options.topic.as_str();
     let what = format!("cannot forget offsets of group \"{group}\"");
     let admin = context.connect(&what).await?.admin();
     let failed = |error: Error| explain(&what, &error);
@@ -113,7 +114,8 @@ async fn delete_foreign_queues(
     what: &str,
     context: &CommandContext,
 ) -> Result<(), Failure> {
-    let (group, topic) = (options.group.as_str(), options.topic.as_str());
+    let group = options.group.as_str();
+    let topic = options.topic.as_str();
     let deed = format!("delete the queues of group \"{group}\" in topic \"{topic}\"");
     options.consent.ask_of_cluster(context, what, &deed)?;
     let deleted = admin.delete_queues(group, &[topic]).await;

@@ -28,10 +28,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let failed = |error| explain(what, &error);
     let mut pruning = admin.plan_pruning().await.map_err(failed)?;
     if !options.dry_run {
-        context.note(effects(&pruning).trim_end());
         options
             .consent
-            .ask_of_cluster(context, what, "prune the backup")?;
+            .ask_with_effects(context, what, "prune the backup", &effects(&pruning))?;
         pruning = admin.prune_backup().await.map_err(failed)?;
     }
     let text = || {

@@ -29,25 +29,26 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let failed = |error| explain(what, &error);
     let mut release = admin.plan_release().await.map_err(failed)?;
     if !options.dry_run {
-        context.note(effects(&release).trim_end());
         options
             .consent
-            .ask_of_cluster(context, what, "end the hold")?;
+            .ask_with_effects(context, what, "end the hold", &effects(&release))?;
         if release.hold.is_some() {
             points::take(&admin, what, context).await?;
         }
         release = admin.release_hold().await.map_err(failed)?;
     }
-    let text = || match options.dry_run {
-        true => effects(&release),
-        false => "the hold has ended\n".to_owned(),
+    let text = || {
+        if options.dry_run {
+            return effects(&release);
+        }
+        "the hold has ended\n".to_owned()
     };
     let dropped = release.dropped_points.iter();
     let dropped = dropped.map(|(cluster, count)| json!({"cluster_id": cluster, "points": count}));
-    let (hold, dropped) = (&release.hold, Vec::from_iter(dropped));
+    let dropped: Vec<_> = dropped.collect();
     context.answer(text, || {
         json!({
-            "hold": hold,
+            "hold": release.hold,
             "dropped": dropped,
             "topics": release.topics,
             "dry_run": options.dry_run,

@@ -55,10 +55,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     if options.dry_run {
         return context.answer(|| reset.effects(), || &reset);
     }
-    context.note(reset.effects().trim_end());
     options
         .consent
-        .ask_of_cluster(context, what, "begin the backup again")?;
+        .ask_with_effects(context, what, "begin the backup again", &reset.effects())?;
     reset.dropped_points = admin.reset_backup().await.map_err(failed)?;
     let what = "the backup has begun again, but has no point yet";
     let mut point = points::take(&admin, what, context).await?;
