@@ -20,25 +20,36 @@ pub(crate) fn try_for_each<T: Sync, E: Send>(
     items: &[T],
     work: impl Fn(&T) -> Result<(), E> + Sync,
 ) -> Result<(), E> {
-    let next = AtomicUsize::new(0);
     let failed = Mutex::new(None);
-    let take = || {
-        while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
-            if let Err(error) = work(item) {
-                lock(&failed).get_or_insert(error);
-            }
+    for_each_index(items.len(), &|index| {
+        if let Err(error) = work(&items[index]) {
+            lock(&failed).get_or_insert(error);
         }
-    };
-    let helpers = (items.len() / ONE_THREAD_ITEMS).min(THREADS - 1);
-    thread::scope(|scope| {
-        for _ in 0..helpers {
-            // If no thread can be started, the caller does all the work.
-            drop(thread::Builder::new().spawn_scoped(scope, take));
-        }
-        take();
     });
     let failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
     failed.map_or(Ok(()), Err)
+}
+
+/// Not generic, so that the code that starts threads is compiled once.
+fn for_each_index(count: usize, work: &(dyn Fn(usize) + Sync)) {
+    let next = AtomicUsize::new(0);
+    let run = || {
+        loop {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            if index >= count {
+                break;
+            }
+            work(index);
+        }
+    };
+    let helpers = (count / ONE_THREAD_ITEMS).min(THREADS - 1);
+    thread::scope(|scope| {
+        for _ in 0..helpers {
+            // If no thread can be started, the caller does all the work.
+            drop(thread::Builder::new().spawn_scoped(scope, run));
+        }
+        run();
+    });
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::log::{Log, Sealed};
 use super::shared::Frontier;
-use super::{AppliedState, Damage, DamageKind};
+use super::{AppliedState, Damage, DamageKind, MissingFrames};
 use crate::checkpoint::{
     Applied, CapturedLog, LogEntry, LogStart, NO_LIMIT, SegmentEntry, Snapshot,
 };
@@ -81,7 +81,7 @@ fn marked_damage(log: &Log) -> Option<Damage> {
         });
         if range.missing.to > log.start.index && !damage.missing.contains(&range.missing) {
             damage.missing.push(range.missing);
-            damage.missing.sort_by_key(|hole| hole.from);
+            MissingFrames::sort(&mut damage.missing);
         }
     }
     marked

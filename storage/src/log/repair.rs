@@ -34,7 +34,7 @@ impl Log {
                 missing.push(MissingFrames::from(lost.hole));
             }
         }
-        missing.sort_by_key(|hole| hole.from);
+        MissingFrames::sort(&mut missing);
         Ok(missing)
     }
 

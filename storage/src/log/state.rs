@@ -90,6 +90,13 @@ pub struct MissingFrames {
     pub to_offset: Offset,
 }
 
+impl MissingFrames {
+    /// Puts holes in the order of the log.
+    pub(crate) fn sort(holes: &mut [Self]) {
+        holes.sort_by_key(|hole| hole.from);
+    }
+}
+
 impl From<Hole> for MissingFrames {
     fn from(hole: Hole) -> Self {
         Self {

@@ -8,7 +8,7 @@
 use super::build::Build;
 use super::replay::{Chain, LogReplay, SegmentReplay};
 use crate::checkpoint::NO_LIMIT;
-use crate::log::{Damage, LostTail};
+use crate::log::{Damage, LostTail, MissingFrames};
 use crate::run_mark::LastRun;
 use crate::{Offset, RaftIndex};
 
@@ -146,7 +146,7 @@ impl Evidence {
             hole.to > replay.start.index && !new.any(|new| (new.from..new.to).contains(&hole.from))
         });
         damage.missing.extend_from_slice(&build.missing);
-        damage.missing.sort_by_key(|hole| hole.from);
+        MissingFrames::sort(&mut damage.missing);
         if let Some(group) = self.damaged_group {
             damage.unknown_tail |= build.is_tail_in_doubt;
             damage.hard_state_in_doubt |= replay.last_hard_state_group < group;

@@ -132,5 +132,5 @@ fn shrink(replay: &mut LogReplay, hole: MissingFrames, spec: &SegmentSpec, end: 
             damage.missing.push(part);
         }
     }
-    damage.missing.sort_by_key(|hole| hole.from);
+    MissingFrames::sort(&mut damage.missing);
 }
