@@ -26,6 +26,7 @@ impl SplitMix64 {
         u32::try_from(self.next_u64() % u64::from(limit)).unwrap_or(0)
     }
 
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn one_in(&mut self, n: u32) -> bool {
         self.below(n) == 0
     }

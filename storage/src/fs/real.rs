@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::{self, IoSlice};
+#[cfg(target_os = "linux")]
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt};
 use std::path::{Path, PathBuf};
@@ -365,17 +366,14 @@ impl File for RealFile {
         });
     }
 
+    #[cfg(target_os = "linux")]
     fn release(&self, range: Range<u64>) -> Result<()> {
-        #[cfg(target_os = "linux")]
-        {
-            let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-            let len = range.end.saturating_sub(range.start);
-            match retry_on_intr(|| rustix::fs::fallocate(&self.file, flags, range.start, len)) {
-                Err(Errno::OPNOTSUPP | Errno::NOSYS) => {}
-                result => result.map_err(|source| self.error(FsOperation::Release, source))?,
-            }
+        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+        let len = range.end.saturating_sub(range.start);
+        match retry_on_intr(|| rustix::fs::fallocate(&self.file, flags, range.start, len)) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(()),
+            result => result.map_err(|source| self.error(FsOperation::Release, source)),
         }
-        Ok(())
     }
 
     #[cfg(target_os = "linux")]
