@@ -6,6 +6,7 @@
 pub mod api_error;
 mod cluster;
 pub mod peer;
+pub mod startup;
 pub mod trusted_clock;
 
 pub use cluster::*;

@@ -3,7 +3,7 @@
 //!
 //! A data directory that records a cluster id durably holds that replica's log: the log is created
 //! first, and no group message is accepted or sent before the id is recorded. An interrupted
-//! founding therefore resumes (the seeds are queried again, and the log shows the decision). An
+//! bootstrap therefore resumes (the seeds are queried again, and the log shows the decision). An
 //! interrupted join is repeated with the same replica id, which has made no promises yet.
 //!
 //! A replica with a damaged log or a stale data directory never starts under its old id: it could
@@ -12,6 +12,7 @@
 //! meanwhile.
 
 mod controller_recovery;
+mod decision_loop;
 pub(super) mod fork;
 mod replacing;
 
@@ -21,6 +22,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_cluster::ControllerClient;
 use highwater_cluster::peer::Peers;
+use highwater_cluster::startup::Directory;
 use highwater_config::Config;
 use highwater_consensus::machine::Role;
 use highwater_consensus::{FoundLog, LogSource, Members, ReplicaId, ShardOperation, Shards};
@@ -30,14 +32,12 @@ use highwater_controller::{
 };
 use highwater_machines::GroupMachine;
 use highwater_net::health::{HealthFinding, Readiness};
-use highwater_storage::{Identity, LogSpec, NewClusterId, Part, RecoveredLog, Store};
+use highwater_storage::{LogSpec, Part, Store};
 use tokio::time::Instant;
-use tracing::{info, warn};
+use tracing::warn;
 use uuid::Uuid;
 
 use self::replacing::Replaced;
-use super::founding::{self, Course, Myself};
-use super::joining::Registered;
 use super::{Error, joining};
 
 /// The controller's log is rolled at this size; its snapshot replaces what is older.
@@ -51,10 +51,8 @@ const VOTERS_TIMEOUT: Duration = Duration::from_secs(10);
 const RAISE_RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Polling interval for that wait.
 const VOTERS_PAUSE: Duration = Duration::from_millis(20);
-/// Wait before a cluster that cannot take this broker now is asked again.
-const JOIN_PAUSE: Duration = Duration::from_millis(500);
 
-/// The inputs of the controller replica's start.
+/// The inputs and the state of the controller replica's start.
 pub(super) struct ControllerStart<'a> {
     pub(super) config: &'a Config,
     pub(super) shards: &'a Shards<GroupMachine>,
@@ -62,59 +60,34 @@ pub(super) struct ControllerStart<'a> {
     pub(super) peers: &'a Peers,
     pub(super) controller: &'a ControllerClient,
     pub(super) store: &'a Arc<Store>,
-    pub(super) identity: Identity,
+    pub(super) directory: Directory,
     pub(super) me: Registration,
     /// Reports what startup is waiting for.
     pub(super) readiness: &'a Readiness,
-    /// The cluster that the data directory moves to during this start.
-    pub(super) new_cluster_id: Option<NewClusterId>,
+    /// Called once, when peer traffic is open and a requested controller recovery is durable.
+    pub(super) on_begin: &'a (dyn Fn() + Sync),
+    /// The replicas whose logs are deleted at the end of the start.
+    pub(super) replaced: Vec<Replaced>,
+    pub(super) findings: Vec<HealthFinding>,
 }
 
 impl ControllerStart<'_> {
-    /// Starts the replica, founding or joining a cluster first if needed, and waits until this
-    /// broker is registered. `logs` are the controller logs in the data directory, `begun` is the
-    /// replica from a controller recovery, if any, and `holds_others` is whether other logs exist.
-    /// Returns any health findings.
+    /// Starts the replica, bootstrapping or joining a cluster first if needed, and waits until this
+    /// broker is registered. `logs` are the controller logs in the data directory. Returns any
+    /// health findings.
     ///
     /// # Errors
     /// Why the start failed and how to fix it.
-    pub(super) async fn run(
-        mut self,
-        mut logs: ControllerLogs,
-        begun: Option<ReplicaId>,
-        holds_others: bool,
-    ) -> Result<Vec<HealthFinding>, Error> {
-        self.check_id()?;
-        self.count_start().await?;
-        let mut replaced: Vec<_> = std::mem::take(&mut logs.older)
-            .into_iter()
-            .map(Replaced::found)
-            .collect();
-        let mut findings = Vec::new();
-        let own = match self.identity.cluster {
-            _ if begun.is_some() => begun.unwrap_or(FOUNDING_REPLICA),
-            Some(cluster_id) => {
-                let going_on = self.go_on(cluster_id, logs, &mut replaced, &mut findings);
-                going_on.await?
-            }
-            None if logs.damage.is_some() => {
-                return Err(Error::ControllerDamaged {
-                    data_dir: self.data_dir(),
-                    reason: logs.damage.unwrap_or_default(),
-                });
-            }
-            None if logs.newest.is_none() && holds_others => {
-                return Err(
-                    self.unusable("the data directory holds logs and has no controller log")
-                );
-            }
-            None => self.settle(logs.newest).await?,
-        };
-        let own = self.register(own, &mut replaced, &mut findings).await?;
-        if let Some(new) = self.new_cluster_id.filter(|new| new.part == Part::Stays) {
+    pub(super) async fn run(mut self, logs: ControllerLogs) -> Result<Vec<HealthFinding>, Error> {
+        self.replaced
+            .extend(logs.older.into_iter().map(Replaced::found));
+        let own = self.start_replica(logs.newest).await?;
+        let own = self.register(own).await?;
+        let new_cluster_id = self.directory.new_cluster_id;
+        if let Some(new) = new_cluster_id.filter(|new| new.part == Part::Stays) {
             // The fork drops the addresses that were registered before it.
             self.await_fork(new.cluster).await;
-            self.register(own, &mut replaced, &mut findings).await?;
+            self.register(own).await?;
             self.make_durable().await?;
         }
         let image = self.cluster.image();
@@ -130,13 +103,15 @@ impl ControllerStart<'_> {
                 shown(own)
             )));
         }
-        if let Some(new_cluster_id) = self.new_cluster_id.filter(|_| begun.is_none()) {
-            self.change_cluster_id(new_cluster_id).await?;
+        // A controller recovery has changed the id already.
+        if let Some(new) = new_cluster_id.filter(|new| new.part != Part::Begins) {
+            self.change_cluster_id(new).await?;
         }
+        let replaced = std::mem::take(&mut self.replaced);
         self.await_voters(&replaced).await?;
         self.raise_to_base_level().await?;
         self.delete(replaced).await?;
-        Ok(findings)
+        Ok(self.findings)
     }
 
     /// Raises the feature level of a cluster that an earlier release created.
@@ -149,18 +124,6 @@ impl ControllerStart<'_> {
                 }
                 result => return result.map_err(Error::Join),
             }
-        }
-    }
-
-    /// Whether the data directory is that of this broker.
-    fn check_id(&self) -> Result<(), Error> {
-        let id = u64::from(self.me.id.0);
-        match self.identity.broker_id.filter(|found| *found != id) {
-            None => Ok(()),
-            Some(found) => Err(Error::OtherBroker {
-                found,
-                configured: self.me.id.0,
-            }),
         }
     }
 
@@ -190,83 +153,6 @@ impl ControllerStart<'_> {
                 return Ok(());
             }
             tokio::time::sleep(VOTERS_PAUSE).await;
-        }
-    }
-
-    /// Resumes the replica stored in the data directory.
-    async fn resume(&self, cluster_id: Uuid, own: &Replaced) -> Result<ReplicaId, Error> {
-        let replica = own.replica;
-        self.start(replica, own.found.clone()).await?;
-        if self.is_sole_voter(replica).await? {
-            self.await_leadership().await?;
-            // The image of a fork has the original's id at first.
-            let is_forking =
-                self.new_cluster_id.is_some() && self.cluster.image().cluster_id().is_some();
-            if replica == FOUNDING_REPLICA && !is_forking {
-                self.found(cluster_id).await?;
-            }
-        }
-        Ok(replica)
-    }
-
-    /// Founds or joins a cluster.
-    async fn settle(&self, log: Option<RecoveredLog>) -> Result<ReplicaId, Error> {
-        let known = log.as_ref().map(|log| ReplicaId(log.log.id().0));
-        let log = log.map(FoundLog::new);
-        let myself = Myself {
-            broker: self.me.id,
-            incarnation_id: self.me.incarnation_id,
-            seeds: self.config.cluster.seeds(),
-            has_begun: known == Some(FOUNDING_REPLICA),
-        };
-        loop {
-            let (seed, cluster_id) =
-                match founding::settle(self.peers, &myself, self.readiness).await {
-                    Course::Found => {
-                        self.start(FOUNDING_REPLICA, log).await?;
-                        self.await_leadership().await?;
-                        let cluster_id = Uuid::new_v4();
-                        self.adopt(cluster_id).await?;
-                        info!(%cluster_id, "cluster founded");
-                        self.found(cluster_id).await?;
-                        return Ok(FOUNDING_REPLICA);
-                    }
-                    Course::Join { seed, cluster_id } => (seed, cluster_id),
-                };
-            match joining::join(self.peers, seed, &self.me).await {
-                Ok(joined) => {
-                    let replica = match joined.registered {
-                        Registered::With(replica) if known.is_none_or(|id| id == replica) => {
-                            replica
-                        }
-                        _ => {
-                            return Err(self.unusable(&format!(
-                                "it belongs to another broker of cluster {cluster_id}, or to one \
-                                 that was removed, or is an old copy: start with an empty data \
-                                 directory",
-                            )));
-                        }
-                    };
-                    self.start(replica, log).await?;
-                    self.make_durable().await?;
-                    self.adopt(joined.cluster_id).await?;
-                    info!(cluster_id = %joined.cluster_id, "cluster joined");
-                    return Ok(replica);
-                }
-                Err(error) if error.is_retriable() => {
-                    self.readiness.waits(format!(
-                        "it waits for cluster {cluster_id} to take it in: {error}"
-                    ));
-                    warn!(
-                        %seed,
-                        %cluster_id,
-                        %error,
-                        "waiting for the cluster to accept this broker"
-                    );
-                    tokio::time::sleep(JOIN_PAUSE).await;
-                }
-                Err(error) => return Err(Error::Join(error)),
-            }
         }
     }
 
@@ -358,8 +244,8 @@ impl ControllerStart<'_> {
         }
     }
 
-    /// Founds the cluster, or verifies the id of the existing one.
-    async fn found(&self, cluster_id: Uuid) -> Result<(), Error> {
+    /// Commits the first entry of a new cluster, or verifies the id of the existing one.
+    async fn commit_cluster_id(&self, cluster_id: Uuid) -> Result<(), Error> {
         let found = Command::Found {
             cluster_id,
             feature_level: LATEST_FEATURE_LEVEL,
@@ -380,12 +266,13 @@ impl ControllerStart<'_> {
     }
 
     /// Binds the data directory and this broker to the cluster.
-    async fn adopt(&self, cluster_id: Uuid) -> Result<(), Error> {
+    async fn adopt(&mut self, cluster_id: Uuid) -> Result<(), Error> {
         let (store, id) = (Arc::clone(self.store), u64::from(self.me.id.0));
         super::blocking("writing the identity", move || store.adopt(cluster_id, id)).await?;
         if !self.peers.enter_cluster(cluster_id) {
             return Err(self.unusable("this broker belongs to another cluster already"));
         }
+        self.directory.cluster_id = Some(cluster_id);
         Ok(())
     }
 

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use highwater_cluster::startup::{Directory, RegisteredBroker};
 use highwater_cluster::trusted_clock::LastTime;
 use highwater_config::Config;
+use highwater_consensus::{Members, ReplicaId};
 use highwater_controller::{ControllerLogs, is_controller_log};
 use highwater_net::health::{HealthFinding, HealthState, finding};
-use highwater_proto::FindingReason;
+use highwater_proto::{BrokerId, FindingReason};
 use highwater_storage::fs::Fs;
 use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
 use rand::Rng as _;
@@ -25,6 +27,37 @@ pub(super) struct Recovered {
     pub(super) findings: Vec<HealthFinding>,
     pub(super) damaged: BTreeMap<LogId, String>,
     pub(super) last_time: LastTime,
+}
+
+impl Recovered {
+    /// The facts from which the start of the process `run_id` is decided.
+    pub(super) fn directory(&self, config: &Config, run_id: u64) -> Directory {
+        let log = self.controller.newest.as_ref();
+        let members = log
+            .map(|log| Members::as_of(&log.applied))
+            .unwrap_or_default();
+        let registrations = &self.controller.registrations;
+        Directory {
+            broker: BrokerId(config.broker_id),
+            run_id,
+            seeds: config.cluster.seeds(),
+            wanted_voters: config.cluster.controller_voters,
+            id: self.identity.incarnation,
+            owner: self.identity.broker_id,
+            cluster_id: self.identity.cluster,
+            new_cluster_id: self.new_cluster_id,
+            controller_replica: log.map(|log| ReplicaId(log.log.id().0)),
+            controller_damage: self.controller.damage.clone(),
+            has_other_logs: !self.logs.is_empty(),
+            brokers: registrations
+                .brokers()
+                .map(|broker| RegisteredBroker::new(broker, &members))
+                .collect(),
+            last_logged_start: registrations.last_start(self.identity.incarnation),
+            starts: None,
+            abandoned: None,
+        }
+    }
 }
 
 /// Opens the data directory on a thread that may block.

@@ -1,5 +1,6 @@
 //! Why a broker does not start.
 
+use highwater_cluster::startup::Refusal;
 use highwater_config as config;
 use highwater_config::Config;
 use highwater_consensus as raft;
@@ -138,6 +139,44 @@ impl Error {
             broker: config.broker_id,
             address,
             data_dir: config.data_dir.display().to_string(),
+        }
+    }
+
+    /// The start of the broker with this configuration is refused.
+    pub(crate) fn refused(config: &Config, refusal: Refusal) -> Self {
+        let data_dir = config.data_dir.display().to_string();
+        match refusal {
+            Refusal::Duplicate { address } => Self::duplicate(config, address.to_string()),
+            Refusal::Copies(conflict) => Self::MixedWithCopies {
+                data_dir,
+                reason: conflict.to_string(),
+            },
+            Refusal::OtherBroker { owner } => Self::OtherBroker {
+                found: owner,
+                configured: config.broker_id,
+            },
+            Refusal::ControllerDamaged { damage } => Self::ControllerDamaged {
+                data_dir,
+                reason: damage,
+            },
+            Refusal::NoControllerLog => Self::Controller {
+                data_dir,
+                reason: "the data directory holds logs and has no controller log".to_owned(),
+            },
+            Refusal::NothingToRecover => Self::Controller {
+                data_dir,
+                reason: "there is no log to recover from".to_owned(),
+            },
+            Refusal::OtherCluster {
+                unusable,
+                peer,
+                cluster_id,
+            } => Self::Controller {
+                data_dir,
+                reason: format!(
+                    "{unusable}, and seed {peer} belongs to another cluster, {cluster_id}"
+                ),
+            },
         }
     }
 

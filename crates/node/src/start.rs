@@ -9,6 +9,7 @@ use std::time::SystemTime;
 
 use highwater_cluster::api_error::REMOVED_BROKER;
 use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, Throttle};
+use highwater_cluster::startup::{Directory, Refusal};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
     ControllerClient, Coordination, DiskSurvey, Evictions, MAX_QUEUE_MESSAGE_BYTES,
@@ -38,20 +39,19 @@ use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceSer
 use highwater_remote::{Bucket, Cache};
 use highwater_storage::{Part, Store};
 use rand::Rng as _;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::controller_membership::ControllerMembership;
 use super::controller_start::{ControllerStart, fork};
-use super::copies::CopyCheck;
 use super::data_directory::Recovered;
 use super::engine::Engine;
 use super::reconciler::{self, Reconciler};
 use super::remote::PointSteps;
 use super::tasks::Tasks;
 use super::{
-    Error, Node, auth_comparison, controller_service, due_moves, live_config, note_displacement,
-    removal,
+    Error, Node, auth_comparison, controller_service, copies, due_moves, live_config,
+    note_displacement, removal,
 };
 
 /// Bytes of one step of a transaction, which may carry all offsets of a commit.
@@ -107,7 +107,7 @@ impl Running {
         let peers = Peers::new(PeersSpec {
             config,
             me: me(config, recovered),
-            // No peer is called or listened to before `CopyCheck` sets it.
+            // No peer is called or listened to before the check for copies has passed.
             cluster_id: None,
             is_reachable: peer_listener.is_some(),
             tls: peer_listener
@@ -212,7 +212,7 @@ impl Running {
             .spawn_until(|stop| self.peers.clone().run(shards, cluster, stop));
     }
 
-    /// Founds the cluster, joins it, or rejoins it as `me`. Reports to `readiness` what it is
+    /// Bootstraps the cluster, joins it, or rejoins it as `me`. Reports to `readiness` what it is
     /// waiting for.
     ///
     /// # Errors
@@ -224,23 +224,44 @@ impl Running {
         readiness: &Readiness,
     ) -> Result<(), Error> {
         readiness.waits("it looks for its cluster, which needs a majority of its controllers");
-        let copies = CopyCheck::new(&self.config, &self.peers, recovered);
-        copies.enter_cluster().await?;
-        let mut logs = std::mem::take(&mut recovered.controller);
-        let mut start = ControllerStart {
+        let directory = recovered.directory(&self.config, self.peers.me().run_id);
+        let begun = Notify::new();
+        let on_begin = || {
+            self.spawn_controller_tasks(&directory);
+            begun.notify_one();
+        };
+        let start = ControllerStart {
             config: &self.config,
             shards: &self.shards,
             cluster: &self.cluster,
             peers: &self.peers,
             controller: &self.controller,
             store: &self.store,
-            identity: recovered.identity,
+            directory: directory.clone(),
             me,
             readiness,
-            new_cluster_id: recovered.new_cluster_id,
+            on_begin: &on_begin,
+            replaced: Vec::new(),
+            findings: Vec::new(),
         };
-        let begun = start.begin_again(&mut logs).await?;
-        // No member may be added before the controller recovery is durable.
+        let rejected = async {
+            begun.notified().await;
+            self.rejected(&directory).await
+        };
+        let findings = tokio::select! {
+            started = start.run(std::mem::take(&mut recovered.controller)) => {
+                started.map_err(|error| self.explained(error))
+            }
+            error = rejected => Err(error),
+        };
+        recovered.findings.extend(findings?);
+        self.peers.routes().forget_given();
+        Ok(())
+    }
+
+    /// Spawns the tasks of the controller's leader. They add members, so they must not run before
+    /// a controller recovery is durable.
+    fn spawn_controller_tasks(&self, directory: &Directory) {
         let controller_membership = ControllerMembership {
             shards: self.shards.clone(),
             cluster: Arc::clone(&self.cluster),
@@ -250,25 +271,24 @@ impl Running {
         self.tasks.spawn(controller_membership.run());
         let moves = due_moves::run(self.controller.clone(), Arc::clone(&self.cluster));
         self.tasks.spawn(moves);
-        if let Some(new) = recovered
-            .new_cluster_id
-            .filter(|new| new.part == Part::Stays)
+        if let Some(new) = directory.new_cluster_id
+            && new.part == Part::Stays
         {
-            let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
-            self.tasks
-                .spawn(fork::propose(controller, cluster, new.cluster));
+            let cluster = Arc::clone(&self.cluster);
+            let proposing = fork::propose(self.controller.clone(), cluster, new.cluster);
+            self.tasks.spawn(proposing);
         }
-        let holds_others = !recovered.logs.is_empty();
-        let findings = tokio::select! {
-            started = start.run(logs, begun, holds_others) => {
-                started.map_err(|error| self.explained(error))
+    }
+
+    /// Waits until the peers show that this start can never complete.
+    async fn rejected(&self, directory: &Directory) -> Error {
+        tokio::select! {
+            address = self.peers.refused_as_duplicate() => Error::duplicate(&self.config, address),
+            conflict = copies::seed_conflict(directory, &self.peers, &self.cluster) => {
+                Error::refused(&self.config, Refusal::Copies(conflict))
             }
-            error = copies.refused(&self.cluster) => Err(error),
-            () = removal::removed(&self.peers, &self.cluster) => Err(Error::removed(&self.config)),
-        };
-        recovered.findings.extend(findings?);
-        self.peers.routes().forget_given();
-        Ok(())
+            () = removal::removed(&self.peers, &self.cluster) => Error::removed(&self.config),
+        }
     }
 
     /// The error of its own that a refusal by the cluster has, if any.

@@ -148,4 +148,6 @@ bugs! {
     LateControlObeyed,
     /// A batch of dead letters has no producer and no sequence.
     LetterWithoutSequence,
+    /// Peers tell a starting broker that they know no earlier start of its data directory.
+    LastStartForgotten,
 }

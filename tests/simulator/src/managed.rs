@@ -5,7 +5,8 @@
 //! out is simulated: `agent` stands in for a broker's tasks, `reconciling` for its reconciler, and
 //! `moving` for the leaders' part of a move. `operator` adds and removes brokers, moves partitions,
 //! and lets brokers and racks die. `judge` has the checks, and `scale` the run of a large cluster.
-//! Some runs add `rights` and `upgrades`, others `recovery`.
+//! `startup` checks the decision of each start. Some runs add `rights` and `upgrades`, others
+//! `recovery`.
 
 mod agent;
 mod cost;
@@ -16,6 +17,7 @@ mod reconciling;
 mod recovery;
 mod rights;
 mod scale;
+mod startup;
 mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -49,7 +49,9 @@ impl Options {
         match self.bug {
             Some(Bug::LostTailForgotten) => options.caches = true,
             Some(Bug::CloneAdmitted) => options.clones = true,
-            Some(Bug::MoveEndsEarly | Bug::OrphansDeleted) => options.managed = true,
+            Some(Bug::MoveEndsEarly | Bug::OrphansDeleted | Bug::LastStartForgotten) => {
+                options.managed = true
+            }
             Some(
                 Bug::RightsOfOldImage
                 | Bug::RightsCheckedBeforePlan

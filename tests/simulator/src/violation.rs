@@ -28,6 +28,8 @@ pub enum Check {
     OneLeaderPerTerm,
     /// The process at a broker's address is listened to, and nothing of a clone reaches Raft.
     OneProcessPerBroker,
+    /// A start resumes an intact data directory and no stale one, and bootstraps no second cluster.
+    StartIsSafe,
     /// A follower is quiescent only while its broker counts that of its leader as up.
     SleepersAreWatched,
     /// What is sent after an acknowledgement comes behind it.
@@ -128,6 +130,7 @@ impl fmt::Display for Check {
             Self::NoUncommittedRead => "no uncommitted read",
             Self::OneLeaderPerTerm => "one leader per term",
             Self::OneProcessPerBroker => "a broker is the process at its address",
+            Self::StartIsSafe => "a start resumes only an intact directory, in its own cluster",
             Self::RealTimeOrder => "real-time order",
             Self::ProducerOrder => "producer order",
             Self::NoPhantom => "no phantom",

@@ -178,6 +178,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-access",
             "highwater-backup",
             "highwater-cluster",
+            "highwater-config",
             "highwater-consensus",
             "highwater-controller",
             "highwater-coordinator",

@@ -11,33 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_consensus::{FoundLog, LogSource, ReplicaId};
-use highwater_controller::{CONTROLLER_GROUP, Command, ControllerLogs};
-use highwater_storage::{NewClusterId, Part};
+use highwater_controller::{CONTROLLER_GROUP, Command};
+use highwater_storage::{NewClusterId, RecoveredLog};
 use tracing::warn;
 
 use super::ControllerStart;
 use crate::{Error, blocking};
 
 /// How long a checkpoint may take.
-const CHECKPOINT_PATIENCE: Duration = Duration::from_secs(60);
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl ControllerStart<'_> {
-    /// Recovers the controller from the local replica, if requested. Returns the replica id.
-    pub(crate) async fn begin_again(
-        &mut self,
-        logs: &mut ControllerLogs,
-    ) -> Result<Option<ReplicaId>, Error> {
-        let begins = |new_cluster_id: &NewClusterId| new_cluster_id.part == Part::Begins;
-        let Some(new_cluster_id) = self.new_cluster_id.filter(begins) else {
-            return Ok(None);
-        };
-        self.check_id()?;
-        if let Some(reason) = logs.damage.take() {
-            let data_dir = self.data_dir();
-            return Err(Error::ControllerDamaged { data_dir, reason });
-        }
-        let newest = logs.newest.take();
-        let newest = newest.ok_or_else(|| self.unusable("there is no log to recover from"))?;
+    /// Recovers the controller from the local replica's log. Returns the replica id.
+    pub(super) async fn recover(&self, log: Option<RecoveredLog>) -> Result<ReplicaId, Error> {
+        let newest = log.expect("`decide` recovers only a stored replica");
+        let new_cluster_id = self.directory.new_cluster_id;
+        let new_cluster_id = new_cluster_id.expect("`decide` recovers only on request");
         let replica = ReplicaId(newest.log.id().0);
         warn!(
             cluster_id = %new_cluster_id.cluster,
@@ -60,13 +49,13 @@ impl ControllerStart<'_> {
         };
         let succeeded = self.controller.execute_here(command);
         succeeded.await.map_err(Error::Join)?;
-        if !self.shards.checkpointed_within(CHECKPOINT_PATIENCE).await {
+        if !self.shards.checkpointed_within(CHECKPOINT_TIMEOUT).await {
             return Err(
                 self.unusable("the recovery is not in a checkpoint yet: restart the broker")
             );
         }
         self.change_cluster_id(new_cluster_id).await?;
-        Ok(Some(replica))
+        Ok(replica)
     }
 
     /// The data directory belongs to the new cluster from here on.

@@ -8,12 +8,13 @@
 use std::sync::Arc;
 
 use highwater_cluster::ControllerClient;
+use highwater_cluster::startup::RETRY_PAUSE;
 use highwater_consensus::machine::Role;
 use highwater_controller::{ClusterView, Command};
 use tracing::debug;
 use uuid::Uuid;
 
-use super::{ControllerStart, JOIN_PAUSE};
+use super::ControllerStart;
 
 /// Proposes the fork whenever this broker leads the controller, until the image shows it.
 pub(crate) async fn propose(
@@ -28,7 +29,7 @@ pub(crate) async fn propose(
             if let Err(error) = controller.execute_here(Command::Fork { cluster_id }).await {
                 debug!(%error, "the fork is not committed yet");
             }
-            tokio::time::sleep(JOIN_PAUSE).await;
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     };
     tokio::select! {

@@ -72,6 +72,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::ResetFromEarliest, Check::ControlsHold, 1),
     (Bug::LateControlObeyed, Check::ControlsHold, 1),
     (Bug::LetterWithoutSequence, Check::DeadLetterOnce, 11),
+    (Bug::LastStartForgotten, Check::StartIsSafe, 0),
 ];
 
 #[test]

@@ -1,4 +1,4 @@
-//! Why a broker without a cluster can neither found nor join one yet.
+//! Why a broker without a cluster can neither bootstrap nor join one yet.
 
 use highwater_config::Seed;
 use highwater_proto::BrokerId;
@@ -6,7 +6,7 @@ use uuid::Uuid;
 
 /// What a broker waits for. The messages are for its operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     #[error(
         "seed {seed} does not answer: {cause}. If the cluster runs without it, name one of its \
          brokers in cluster.seeds"
@@ -21,7 +21,7 @@ pub(crate) enum Obstacle {
         "another broker with the same id and the data directory {found} answers at this broker's \
          own address, {seed}: stop one of them, or give it its own id"
     )]
-    Impostor { seed: Seed, found: Uuid },
+    DuplicateId { seed: Seed, found: Uuid },
     #[error(
         "seed {seed} has the data directory of broker {other}, or a copy of it: each broker needs \
          its own"
@@ -38,7 +38,7 @@ pub(crate) enum Obstacle {
     },
     #[error(
         "seed {seed} was given the seeds `{}`: cluster.seeds must be the same on each seed",
-        Vec::from_iter(found.iter().map(Seed::to_string)).join(",")
+        found.iter().map(Seed::to_string).collect::<Vec<_>>().join(",")
     )]
     OtherSeeds { seed: Seed, found: Vec<Seed> },
     #[error(
@@ -50,7 +50,7 @@ pub(crate) enum Obstacle {
         "this broker began to found a cluster and was interrupted, and now seed {seed} belongs to \
          cluster {cluster_id}: start this broker with an empty data directory, so that it can join"
     )]
-    FoundedMeanwhile { seed: Seed, cluster_id: Uuid },
+    ClusterAppeared { seed: Seed, cluster_id: Uuid },
     #[error(
         "this broker began to found a cluster when it was the first seed, which is now broker \
          {first}: start it with an empty data directory"
@@ -71,8 +71,8 @@ pub(crate) enum Obstacle {
 }
 
 impl Obstacle {
-    /// Whether it resolves without an operator as the other brokers proceed.
-    pub(crate) fn is_expected(&self) -> bool {
+    /// Whether the obstacle clears without an operator as the other brokers proceed.
+    pub fn is_expected(&self) -> bool {
         matches!(self, Self::NotFirst { .. } | Self::NoCluster)
     }
 }
