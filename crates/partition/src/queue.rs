@@ -140,31 +140,30 @@ impl Queues {
 
     /// The weight at which `queue` stops looking ahead.
     fn capacity_of(&self, queue: &Queue) -> u64 {
-        self.share_of(queue, Queue::weight)
+        let weights = self.by_group.values().map(Queue::weight);
+        share_of(weights.fold(0, u64::saturating_add), queue.weight())
     }
 
+    /// All limits of `queue`, from one pass over the partition's queues.
     fn room_of(&self, queue: &Queue) -> Room {
+        let mut unfinished = 0_u64;
+        let mut dead_letters = 0_u64;
+        let mut deferred_blocks = 0_u64;
+        for each in self.by_group.values() {
+            unfinished = unfinished.saturating_add(each.weight());
+            dead_letters = dead_letters.saturating_add(each.dead_letters.weight());
+            deferred_blocks = deferred_blocks.saturating_add(each.deferred.block_count());
+        }
         Room {
-            unfinished: self.capacity_of(queue),
-            dead_letters: self.share_of(queue, |it| it.dead_letters.weight()),
-            deferred_blocks: self.share_of(queue, |it| it.deferred.block_count()),
+            unfinished: share_of(unfinished, queue.weight()),
+            dead_letters: share_of(dead_letters, queue.dead_letters.weight()),
+            deferred_blocks: share_of(deferred_blocks, queue.deferred.block_count()),
         }
     }
 
     /// Whether `queue` has used half of its room for dead letters.
     pub fn has_many_dead_letters(&self, queue: &Queue) -> bool {
         queue.dead_letters.weight() >= self.room_of(queue).dead_letters / 2
-    }
-
-    /// The limit for `queue` of something that all queues of the partition share.
-    fn share_of(&self, queue: &Queue, used: impl Fn(&Queue) -> u64) -> u64 {
-        let all = self
-            .by_group
-            .values()
-            .map(&used)
-            .fold(0, u64::saturating_add);
-        let left = MAX_UNFINISHED_TOGETHER.saturating_sub(all - used(queue));
-        left.clamp(MIN_UNFINISHED, MAX_UNFINISHED)
     }
 
     /// Applies a checked event, whose frame takes `bytes` in a log that holds `log_start..end`.
@@ -275,4 +274,11 @@ impl Queues {
             None => Ok(()),
         }
     }
+}
+
+/// A queue's limit for something that all queues of a partition share, given how much they use in
+/// `total` and how much of that is the queue's `own`.
+fn share_of(total: u64, own: u64) -> u64 {
+    let left = MAX_UNFINISHED_TOGETHER.saturating_sub(total - own);
+    left.clamp(MIN_UNFINISHED, MAX_UNFINISHED)
 }
