@@ -60,7 +60,7 @@ impl Placement {
     /// most the number of brokers.
     pub(super) fn place(&mut self, replicas: usize) -> Vec<BrokerId> {
         let mut chosen: Vec<BrokerId> = Vec::new();
-        let best = |chosen: &[BrokerId]| self.best(chosen, 0, |_| true);
+        let best = |chosen: &[BrokerId]| self.best(chosen, 0, &|_| true);
         while let Some(id) = best(&chosen).filter(|_| chosen.len() < replicas) {
             chosen.push(id);
         }
@@ -84,7 +84,7 @@ impl Placement {
 
     /// One more broker for a partition of so many bytes that is on those of `held`, as a follower.
     pub(super) fn extend(&mut self, held: &[BrokerId], bytes: u64) -> Option<BrokerId> {
-        let id = self.best(held, bytes, |_| true)?;
+        let id = self.best(held, bytes, &|_| true)?;
         Some(self.take(id, bytes))
     }
 
@@ -104,9 +104,9 @@ impl Placement {
         // A move to a broker in maintenance waits if that stops, as it never counts as dead.
         let is_steady = |id| !self.places[&id].is_down && !self.places[&id].is_in_maintenance;
         let is_ideal = |id| is_steady(id) && fits(id) && company(id) <= company(old);
-        let id = (self.best(&staying, bytes, is_ideal))
-            .or_else(|| self.best(&staying, bytes, keeps_racks))
-            .or_else(|| self.best(&staying, bytes, fits))?;
+        let id = (self.best(&staying, bytes, &is_ideal))
+            .or_else(|| self.best(&staying, bytes, &keeps_racks))
+            .or_else(|| self.best(&staying, bytes, &fits))?;
         Some(self.take(id, bytes))
     }
 
@@ -146,7 +146,7 @@ impl Placement {
         &self,
         chosen: &[BrokerId],
         bytes: u64,
-        is_allowed: impl Fn(BrokerId) -> bool,
+        is_allowed: &dyn Fn(BrokerId) -> bool,
     ) -> Option<BrokerId> {
         let places = self.places.iter().map(|(id, place)| (*id, place));
         let candidates = places.filter(|(id, _)| !chosen.contains(id) && is_allowed(*id));

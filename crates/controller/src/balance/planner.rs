@@ -122,12 +122,12 @@ impl Planner {
                 break;
             }
         }
-        let prefer = |partition: &mut Placed, from, to| {
+        let mut prefer = |partition: &mut Placed, from, to| {
             let on = &mut partition.brokers;
             let rank = on.iter().position(|id| *id == to).filter(|_| on[0] == from);
             rank.map(|rank| on[..=rank].rotate_right(1)).is_some()
         };
-        while level(partitions, &self.brokers, Load::Leaders, prefer) {}
+        while level(partitions, &self.brokers, Load::Leaders, &mut prefer) {}
         (for_racks, for_disks)
     }
 
@@ -197,7 +197,7 @@ impl Planner {
             partitions,
             &self.brokers,
             Load::Replicas,
-            |partition, from, to| {
+            &mut |partition, from, to| {
                 let rank = partition.brokers.iter().position(|id| *id == from);
                 let Some(rank) = rank.filter(|_| fits(racks, usage, partition, from, to)) else {
                     return false;
@@ -243,7 +243,7 @@ fn level(
     partitions: &mut [Placed],
     brokers: &BTreeSet<BrokerId>,
     load: Load,
-    mut hand_over: impl FnMut(&mut Placed, BrokerId, BrokerId) -> bool,
+    hand_over: &mut dyn FnMut(&mut Placed, BrokerId, BrokerId) -> bool,
 ) -> bool {
     let mut loads = count(partitions, brokers, load);
     let mut held = BTreeMap::<BrokerId, Vec<usize>>::new();

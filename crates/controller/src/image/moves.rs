@@ -271,7 +271,7 @@ impl ClusterImage {
     /// had yet to delete.
     pub(super) fn lose_replicas(&mut self, broker: BrokerId) {
         Arc::make_mut(&mut self.removed).retain(|_, removed| removed.broker != broker);
-        self.lose_replicas_where(broker, |_| true);
+        self.lose_replicas_where(broker, &|_| true);
     }
 
     /// A broker's data directory was replaced by an old copy, so its replicas lack the entries that
@@ -290,12 +290,12 @@ impl ClusterImage {
         if self.topics().flat_map(|it| &it.partitions).any(goes_back) {
             self.hold_after_recovery();
         }
-        self.lose_replicas_where(broker, is_held_elsewhere);
+        self.lose_replicas_where(broker, &is_held_elsewhere);
         Ok(())
     }
 
     /// Marks the replicas on `broker` of such partitions as lost.
-    fn lose_replicas_where(&mut self, broker: BrokerId, is_affected: impl Fn(&Partition) -> bool) {
+    fn lose_replicas_where(&mut self, broker: BrokerId, is_affected: &dyn Fn(&Partition) -> bool) {
         let affected: Vec<_> = self
             .topics()
             .flat_map(|topic| topic.numbered().map(|(index, at)| (topic.id, index, at)))
