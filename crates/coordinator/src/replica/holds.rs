@@ -22,7 +22,8 @@ impl CoordinatorReplica {
         if heartbeat.dialect == Dialect::Native {
             return Ok((self.machine.heartbeat(heartbeat, None, now)?, None));
         }
-        let (member, at) = (Arc::clone(&heartbeat.member), heartbeat.at);
+        let member = Arc::clone(&heartbeat.member);
+        let at = heartbeat.at;
         let limits = &self.machine.limits;
         let group = self.machine.view(&heartbeat.group);
         let nobody = ConsumerGroup::default();
