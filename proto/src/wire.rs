@@ -9,19 +9,21 @@
 //! | [`records!`] | struct | message |
 //! | [`variants!`] | enum with data | `oneof` |
 //! | [`enumerations!`] | enum without data | enum |
+//! | [`integers!`] | newtype over an integer | that integer |
 //!
 //! A type whose message has another shape, or needs validation, implements [`Wire`] by hand.
 
 mod collections;
+mod required;
 mod scalars;
 mod tables;
+#[cfg(test)]
+mod tests;
 
 pub use collections::Pair;
 
 #[doc(inline)]
-pub use crate::{
-    __wire_enumerations as enumerations, __wire_records as records, __wire_variants as variants,
-};
+pub use crate::{enumerations, integers, records, variants};
 
 /// A value that is written as the protobuf type `M`. A value may have several such types.
 pub trait Wire<M>: Sized {
@@ -47,6 +49,21 @@ pub mod or_default {
     /// Decodes the message, or an empty message if it is absent.
     pub fn decode<T: Wire<M>, M: Default>(message: Option<M>) -> Result<T, String> {
         T::decode(message.unwrap_or_default())
+    }
+}
+
+/// A field adapter for a nested message that is left out while the value is the default.
+pub mod omit_default {
+    use super::Wire;
+
+    pub use super::or_default::decode;
+
+    /// Writes the message unless the value is the default.
+    pub fn encode<T: Wire<M> + Default + PartialEq, M>(value: &T) -> Option<M> {
+        if *value == T::default() {
+            return None;
+        }
+        Some(value.encode())
     }
 }
 

@@ -7,7 +7,6 @@ mod ports;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_access::wire::Wire as _;
 use highwater_access::{
     Effect, Login, Principal, ResourceType, Rule, RuleFilter, RulesChange, UserAction,
 };
@@ -17,6 +16,7 @@ use highwater_net::audit::Audit;
 use highwater_net::metrics::{Catalog, Metrics};
 use highwater_net::raw_codec::Raw;
 use highwater_proto::v1;
+use highwater_proto::wire::Wire as _;
 use http::uri::PathAndQuery;
 use prost::Message;
 use tokio_stream::StreamExt as _;

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use highwater_access::wire::Wire;
 use highwater_access::{
     Explanation, Login, Operation, Outcome, Principal, Quota, QuotaChange, Resource, Rule,
     RuleFilter, RulesChange, User, UserAction, Verifier,
 };
 use highwater_auth::Secret;
-use highwater_proto::{ApiError, Reason, v1};
+use highwater_proto::v1;
+use highwater_proto::wire::Wire;
 
-use super::Admin;
+use super::{Admin, decode};
 use crate::Error;
 use crate::cluster::Repeat;
 use crate::rpc::Route;
@@ -234,11 +234,4 @@ async fn derive(current: User, password: Secret) -> Result<Vec<Verifier>, Error>
     tokio::task::spawn_blocking(deriving)
         .await
         .map_err(|_| Error::Closed)
-}
-
-fn decode<T: Wire>(message: T::Message) -> Result<T, Error> {
-    T::decode(message).map_err(|error| {
-        let problem = format!("this client cannot read the broker's answer, upgrade it: {error}");
-        ApiError::new(Reason::UnknownServerError, problem).into()
-    })
 }

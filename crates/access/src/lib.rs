@@ -18,7 +18,7 @@ mod resource;
 mod rule;
 mod rule_set;
 mod user;
-pub mod wire;
+mod wire;
 
 pub use bucket::{BURST, Buckets};
 pub use change::{Actor, Change, Delta, Outcome, QuotaChange, RulesChange};

@@ -96,3 +96,5 @@ pub struct ReplicaId(pub u64);
 /// A Raft group's identity: 0 is the controller's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct GroupId(pub u64);
+
+highwater_proto::wire::integers!(GroupId(u64), ReplicaId(u64));

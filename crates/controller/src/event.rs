@@ -6,6 +6,7 @@ use bytes::Bytes;
 use highwater_access::{Actor, Delta};
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::{Wire, or_default, variants};
 use highwater_proto::{BrokerId, PartitionIndex, ProducerId, TopicId};
 use highwater_topic::config_keys::Overrides;
 use prost::Message;
@@ -13,7 +14,6 @@ use uuid::Uuid;
 use wire::controller_event::Event as WireEvent;
 
 use super::backup::BackupEvent;
-use super::codec::variants;
 use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::image::{Broker, BrokerState, Topic};
 use super::partition::{Partition, Recovery, ReplicaAssignment};
@@ -152,66 +152,53 @@ pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
             message.version
         ));
     }
-    let unwrap = |event: wire::ControllerEvent| {
-        Event::decode(event.event.ok_or("it holds an event of an unknown kind")?)
-    };
-    message.events.into_iter().map(unwrap).collect()
+    let decode = |message: wire::ControllerEvent| Event::decode(message.event);
+    message.events.into_iter().map(decode).collect()
 }
 
 variants! {
     Event as WireEvent {
-        ClusterFounded { cluster_id: cluster_id, balances: balances } as ClusterFounded;
-        FeatureLevelSet { level: feature_level } as FeatureLevelSet;
+        ClusterFounded { cluster_id, balances } as wire::ClusterFounded;
+        FeatureLevelSet { level: feature_level } as wire::FeatureLevelSet;
         BrokerRegistered(broker);
         TopicCreated(topic);
-        TopicConfigsAltered { topic_id: topic_id, overrides: configs } as TopicConfigsAltered;
-        PartitionsAdded { topic_id: topic_id, partitions: partitions } as PartitionsAdded;
-        TopicDeleted { topic_id: topic_id } as TopicDeleted;
-        TopicDeletionReported { topic_id: topic_id, broker: broker_id } as TopicDeletionReported;
+        TopicConfigsAltered { topic_id, overrides: configs } as wire::TopicConfigsAltered;
+        PartitionsAdded { topic_id, partitions } as wire::PartitionsAdded;
+        TopicDeleted { topic_id } as wire::TopicDeleted;
+        TopicDeletionReported { topic_id, broker: broker_id } as wire::TopicDeletionReported;
         ProducerIdsGranted {
             first: first_producer_id,
-            count: count,
+            count,
             broker: broker_id
-        } as ProducerIdsGranted;
-        ReassignmentStarted {
-            topic_id: topic_id,
-            partition: partition,
-            target: target
-        } as ReassignmentStarted;
-        ReassignmentCancelled {
-            topic_id: topic_id,
-            partition: partition
-        } as ReassignmentCancelled;
-        ReassignmentEnded {
-            topic_id: topic_id,
-            partition: partition,
-            is_done: is_done
-        } as ReassignmentEnded;
-        ReplicaRemovalReported { replica: replica_id } as ReplicaRemovalReported;
-        ReplicationFactorSet {
-            topic_id: topic_id,
-            replication_factor: replication_factor
-        } as ReplicationFactorSet;
+        } as wire::ProducerIdsGranted;
+        ReassignmentStarted { topic_id, partition, target } as wire::ReassignmentStarted;
+        ReassignmentCancelled { topic_id, partition } as wire::ReassignmentCancelled;
+        ReassignmentEnded { topic_id, partition, is_done } as wire::ReassignmentEnded;
+        ReplicaRemovalReported { replica: replica_id } as wire::ReplicaRemovalReported;
+        ReplicationFactorSet { topic_id, replication_factor } as wire::ReplicationFactorSet;
         PartitionRecovered {
-            topic_id: topic_id,
-            partition: partition,
+            topic_id,
+            partition,
             group: group_id,
             survivor: survivor_replica_id,
-            recovery: recovery,
-            is_lossy: is_lossy
-        } as PartitionRecovered;
-        RecoveryReported { topic_id: topic_id, partition: partition } as RecoveryReported;
-        BrokerStateSet { broker: broker_id, state: state } as BrokerStateSet;
-        BrokerRemoved { broker: broker_id } as BrokerRemoved;
-        BrokerSetBack { broker: broker_id } as BrokerSetBack;
-        ClusterSucceeded { cluster_id: cluster_id } as ClusterSucceeded;
-        PolicyChanged { delta: delta, by: by } as PolicyChanged;
-        ClusterConfigAltered { set: set, unset: unset } as ClusterConfigAltered;
-        MaintenanceSet { broker: broker_id, enabled: enabled } as MaintenanceSet;
-        BucketBound { identity: identity } as BucketBound;
-        Backup(event);
-        GroupConfigsSet { group: group_id, overrides: configs } as GroupConfigsSet;
-    }
+            recovery with or_default,
+            is_lossy
+        } as wire::PartitionRecovered;
+        RecoveryReported { topic_id, partition } as wire::RecoveryReported;
+        BrokerStateSet { broker: broker_id, state } as wire::BrokerStateSet;
+        BrokerRemoved { broker: broker_id } as wire::BrokerRemoved;
+        BrokerSetBack { broker: broker_id } as wire::BrokerSetBack;
+        ClusterSucceeded { cluster_id } as wire::ClusterSucceeded;
+        PolicyChanged {
+            delta else "Delta is missing",
+            by else "Actor is missing"
+        } as wire::PolicyChanged;
+        ClusterConfigAltered { set, unset } as wire::ClusterConfigAltered;
+        MaintenanceSet { broker: broker_id, enabled } as wire::MaintenanceSet;
+        BucketBound { identity } as wire::BucketBound;
+        Backup(event) as wire::BackupEvent;
+        GroupConfigsSet { group: group_id, overrides: configs } as wire::GroupConfigsSet;
+    } else "it holds an event of an unknown kind"
 }
 
 #[cfg(test)]

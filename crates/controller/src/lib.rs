@@ -11,7 +11,6 @@
 
 pub mod backup;
 mod balance;
-mod codec;
 mod command;
 mod coordinators;
 mod delta;

@@ -1,24 +1,17 @@
 //! The controller's snapshot: the whole image as the bytes of `controller_snapshot.proto`.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use highwater_access::wire::Wire;
 use highwater_access::{Delta, Policy};
 use highwater_consensus::{GroupId, ReplicaId};
+use highwater_proto::ProducerId;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, ProducerId};
+use highwater_proto::wire::{Pair, Wire, omit_default, zero_as_none};
 use highwater_storage::RaftIndex;
 use prost::Message;
 
-use super::codec::Codec;
-use super::encoding::{
-    decode_broker, decode_overrides, decode_removed, decode_retired, decode_topic, decode_uuid,
-    encode_broker, encode_overrides, encode_removed, encode_retired, encode_topic, encode_uuid,
-};
 use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::group_configs::GroupConfigs;
-use super::image::{ClusterImage, DeletedTopic, NextIds, Parts};
+use super::image::{ClusterImage, NextIds, Parts};
 
 /// A snapshot that no known version wrote.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -30,40 +23,35 @@ pub struct BadSnapshot {
 
 /// The image as bytes; equal images give equal bytes.
 pub(super) fn encode(image: &ClusterImage) -> Bytes {
-    let encode_deleted = |deleted: &Arc<DeletedTopic>| wire::DeletedTopic {
-        topic: Some(encode_topic(&deleted.topic)),
-        waiting_broker_ids: deleted.waiting.iter().map(|broker| broker.0).collect(),
-    };
     let configs = image.group_configs.iter();
     let group_configs = configs.map(|(group, overrides)| wire::GroupConfigsSet {
         group_id: group.clone(),
-        configs: encode_overrides(overrides),
+        configs: overrides.encode(),
     });
+    let removed = image.removed_replicas();
+    let removed = removed.map(|(id, replica)| Pair::join(id.0, replica.encode()));
     let snapshot = wire::ControllerSnapshot {
         version: image.feature_level.max(FIRST_FEATURE_LEVEL),
         metadata_version: image.metadata_version.0,
-        cluster_id: image.cluster_id.map(encode_uuid).unwrap_or_default(),
+        cluster_id: zero_as_none::encode(&image.cluster_id),
         feature_level: image.feature_level,
-        brokers: image
-            .brokers()
-            .map(|broker| encode_broker(broker))
-            .collect(),
-        topics: image.topics().map(|topic| encode_topic(topic)).collect(),
-        deleted_topics: image.deleted_topics().map(encode_deleted).collect(),
+        brokers: image.brokers().map(Wire::encode).collect(),
+        topics: image.topics().map(Wire::encode).collect(),
+        deleted_topics: image.deleted_topics().map(Wire::encode).collect(),
         next_group_id: image.next.group.0,
         next_replica_id: image.next.replica.0,
         next_producer_id: image.next.producer.0,
-        removed_replicas: image.removed_replicas().map(encode_removed).collect(),
-        retired_directories: image.retired().map(encode_retired).collect(),
-        cluster_config: encode_overrides(image.cluster_config()),
+        removed_replicas: removed.collect(),
+        retired_directories: image.retired().map(|retired| retired.encode()).collect(),
+        cluster_config: image.cluster_config().encode(),
         group_configs: group_configs.collect(),
         maintenance_broker_ids: image
             .brokers()
             .filter(|broker| image.is_in_maintenance(broker.id))
             .map(|broker| broker.id.0)
             .collect(),
-        bucket_identity: image.bucket().map(encode_uuid).unwrap_or_default(),
-        backup: image.backup().encode(),
+        bucket_identity: zero_as_none::encode(&image.bucket()),
+        backup: omit_default::encode(image.backup()),
         was_founded_balancing: image.was_founded_balancing,
         policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
@@ -90,36 +78,22 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
         let level = snapshot.feature_level;
         return Err(format!("feature level {level} is not known"));
     }
-    let optional = |bytes: &[u8]| (!bytes.is_empty()).then(|| decode_uuid(bytes)).transpose();
-    let decode_shared = |topic| decode_topic(topic).map(Arc::new);
-    let decode_deleted = |deleted: wire::DeletedTopic| {
-        let topic = deleted.topic.ok_or("a deleted topic is not named")?;
-        Ok::<_, String>(DeletedTopic {
-            topic: decode_shared(topic)?,
-            waiting: deleted
-                .waiting_broker_ids
-                .into_iter()
-                .map(BrokerId)
-                .collect(),
-        })
-    };
     let mut policy = Policy::default();
-    let stored = Delta::decode(snapshot.policy.unwrap_or_default());
-    policy.apply(&stored.map_err(|error| error.to_string())?);
+    policy.apply(&Delta::decode(snapshot.policy.unwrap_or_default())?);
     let mut group_configs = GroupConfigs::default();
     for set in snapshot.group_configs {
-        group_configs.set(&set.group_id, &decode_overrides(set.configs));
+        group_configs.set(&set.group_id, &Wire::decode(set.configs)?);
     }
     ClusterImage::from_parts(Parts {
         policy,
         group_configs,
-        cluster_config: decode_overrides(snapshot.cluster_config),
-        maintenance: decode_each(snapshot.maintenance_broker_ids, |id| Ok(BrokerId(id)))?,
+        cluster_config: Wire::decode(snapshot.cluster_config)?,
+        maintenance: Wire::decode(snapshot.maintenance_broker_ids)?,
         policy_index: RaftIndex(snapshot.policy_index),
         metadata_version: RaftIndex(snapshot.metadata_version),
-        cluster_id: optional(&snapshot.cluster_id)?,
-        bucket: optional(&snapshot.bucket_identity)?,
-        backup: Codec::decode(snapshot.backup)?,
+        cluster_id: zero_as_none::decode(snapshot.cluster_id)?,
+        bucket: zero_as_none::decode(snapshot.bucket_identity)?,
+        backup: omit_default::decode(snapshot.backup)?,
         feature_level: snapshot.feature_level,
         was_founded_balancing: snapshot.was_founded_balancing,
         next: NextIds {
@@ -127,32 +101,26 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
             replica: ReplicaId(snapshot.next_replica_id),
             producer: ProducerId(snapshot.next_producer_id),
         },
-        brokers: decode_each(snapshot.brokers, decode_broker)?,
-        topics: decode_each(snapshot.topics, decode_shared)?,
-        deleted: decode_each(snapshot.deleted_topics, decode_deleted)?,
-        removed: decode_each(snapshot.removed_replicas, decode_removed)?,
-        retired: decode_each(snapshot.retired_directories, decode_retired)?,
+        brokers: Wire::decode(snapshot.brokers)?,
+        topics: Wire::decode(snapshot.topics)?,
+        deleted: Wire::decode(snapshot.deleted_topics)?,
+        removed: Wire::decode(snapshot.removed_replicas)?,
+        retired: Wire::decode(snapshot.retired_directories)?,
     })
-}
-
-fn decode_each<W, T, C: FromIterator<T>>(
-    parts: Vec<W>,
-    decode: impl Fn(W) -> Result<T, String>,
-) -> Result<C, String> {
-    parts.into_iter().map(decode).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+    use std::sync::Arc;
 
     use highwater_access::{Operation, Principal, Resource, Rule};
-    use highwater_proto::{PartitionIndex, TopicId};
+    use highwater_proto::{BrokerId, PartitionIndex, TopicId};
     use highwater_topic::config_keys::{Overrides, resolve};
     use uuid::Uuid;
 
     use super::*;
-    use crate::image::{Broker, BrokerState, Listener, Start, Topic};
+    use crate::image::{Broker, BrokerState, DeletedTopic, Listener, Start, Topic};
     use crate::partition::{Partition, RemovedReplica, ReplicaAssignment};
 
     fn topic(name: &str, number: u64) -> Arc<Topic> {

@@ -4,106 +4,88 @@ use bytes::Bytes;
 use highwater_consensus::ReplicaId;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::{Wire, records, variants, zero_as_none};
 use uuid::Uuid;
 use wire::execute_request::Command as WireCommand;
 use wire::execute_response::Result as WireResult;
 
-use super::codec::{Codec, records, variants};
 use super::command::{
     AddPartitions, AlterTopic, CancelMoves, Command, CreateTopic, Decommission, DeleteTopic,
     MembersReport, MoveReplicas, PartitionMove, PlannedMove, RecoverPartition, RecoveryReport,
     Registration, Response, SetReplicationFactor,
 };
-use super::encoding::{decode_broker, decode_uuid, encode_broker, encode_uuid};
 use super::group_configs::AlterGroupConfigs;
 use super::image::Broker;
 
 records! {
-    CreateTopic as CreateTopicCommand {
-        topic_id: topic_id,
-        name: name,
-        partitions: partitions,
-        replication_factor: replication_factor,
-        assignments: assignments,
-        configs: configs,
-        validate_only: validate_only;
+    CreateTopic as wire::CreateTopicCommand {
+        topic_id,
+        name,
+        partitions,
+        replication_factor,
+        assignments with assignments,
+        configs,
+        validate_only;
         without avoid
     }
-    AlterTopic as AlterTopicCommand {
-        name: name,
-        topic_id: topic_id,
-        set: set,
-        unset: unset,
-        validate_only: validate_only
+    AlterTopic as wire::AlterTopicCommand {
+        name,
+        topic_id with zero_as_none,
+        set,
+        unset,
+        validate_only
     }
-    AlterGroupConfigs as AlterGroupConfigsCommand {
+    AlterGroupConfigs as wire::AlterGroupConfigsCommand {
         group: group_id,
-        set: set,
-        unset: unset,
-        validate_only: validate_only
+        set,
+        unset,
+        validate_only
     }
-    AddPartitions as AddPartitionsCommand {
-        name: name,
-        topic_id: topic_id,
-        total: total,
-        assignments: assignments,
-        validate_only: validate_only;
+    AddPartitions as wire::AddPartitionsCommand {
+        name,
+        topic_id with zero_as_none,
+        total,
+        assignments with assignments,
+        validate_only;
         without avoid
     }
-    DeleteTopic as DeleteTopicCommand { name: name, topic_id: topic_id }
-    MoveReplicas as MoveReplicasCommand {
-        moves: moves,
-        allow_resize: allow_resize,
-        validate_only: validate_only
-    }
-    PartitionMove as PartitionMove {
-        topic: topic,
-        topic_id: topic_id,
-        partition: partition,
+    DeleteTopic as wire::DeleteTopicCommand { name, topic_id with zero_as_none }
+    MoveReplicas as wire::MoveReplicasCommand { moves, allow_resize, validate_only }
+    PartitionMove as wire::PartitionMove {
+        topic,
+        topic_id with zero_as_none,
+        partition,
         brokers: broker_ids
     }
-    PlannedMove as PlannedMove {
-        topic: topic,
-        partition: partition,
-        from: from_broker_ids,
-        to: to_broker_ids
-    }
-    SetReplicationFactor as SetReplicationFactorCommand {
-        topic: topic,
-        topic_id: topic_id,
-        replication_factor: replication_factor,
-        validate_only: validate_only;
+    PlannedMove as wire::PlannedMove { topic, partition, from: from_broker_ids, to: to_broker_ids }
+    SetReplicationFactor as wire::SetReplicationFactorCommand {
+        topic,
+        topic_id with zero_as_none,
+        replication_factor,
+        validate_only;
         without avoid
     }
-    CancelMoves as CancelMovesCommand { topic: topic, partition: partition; without down }
-    MembersReport as ReportMembersCommand {
-        topic_id: topic_id,
-        partition: partition,
-        epoch: epoch,
+    CancelMoves as wire::CancelMovesCommand { topic, partition; without down }
+    MembersReport as wire::ReportMembersCommand {
+        topic_id,
+        partition,
+        epoch,
         voters: voter_ids,
         learners: learner_ids
     }
-    RecoverPartition as RecoverPartitionCommand {
-        topic: topic,
-        topic_id: topic_id,
-        partition: partition,
-        epoch: epoch,
+    RecoverPartition as wire::RecoverPartitionCommand {
+        topic,
+        topic_id with zero_as_none,
+        partition,
+        epoch,
         survivor: survivor_replica_id,
         lost: lost_broker_ids,
-        log_end_offset: log_end_offset,
-        is_lossy: is_lossy;
+        log_end_offset,
+        is_lossy;
         without traces
     }
-    RecoveryReport as ReportRecoveryCommand {
-        topic_id: topic_id,
-        partition: partition,
-        group: group_id
-    }
-    Decommission as DecommissionCommand {
-        broker: broker_id,
-        validate_only: validate_only;
-        without avoid
-    }
+    RecoveryReport as wire::ReportRecoveryCommand { topic_id, partition, group: group_id }
+    Decommission as wire::DecommissionCommand { broker: broker_id, validate_only; without avoid }
 }
 
 variants! {
@@ -112,76 +94,93 @@ variants! {
         RaiseFeatureLevel {
             level: feature_level,
             capable_runs: capable_run_ids
-        } as RaiseFeatureLevelCommand;
+        } as wire::RaiseFeatureLevelCommand;
         CreateTopic(create);
         AlterTopic(alter);
         AlterGroupConfigs(alter);
         AddPartitions(add);
         DeleteTopic(delete);
-        CreateCoordinators {
-            topic_id: topic_id,
-            count: count;
-            without avoid
-        } as CreateCoordinatorsCommand;
-        ReportDeletion { topic_id: topic_id, broker: broker_id } as TopicDeletionReported;
-        GrantProducerIds { broker: broker_id } as GrantProducerIdsCommand;
+        CreateCoordinators { topic_id, count; without avoid } as wire::CreateCoordinatorsCommand;
+        ReportDeletion { topic_id, broker: broker_id } as wire::TopicDeletionReported;
+        GrantProducerIds { broker: broker_id } as wire::GrantProducerIdsCommand;
         MoveReplicas(moves);
         SetReplicationFactor(set);
-        ReplaceReplica {
-            topic_id: topic_id,
-            partition: partition,
-            replica: replica_id
-        } as ReplaceReplicaCommand;
+        ReplaceReplica { topic_id, partition, replica: replica_id } as wire::ReplaceReplicaCommand;
         RecoverPartition(recover);
         ReportRecovery(report);
         CancelMoves(cancel);
         ReportMembers(report);
-        ReportRemoval { replica: replica_id, broker: broker_id } as ReportRemovalCommand;
+        ReportRemoval { replica: replica_id, broker: broker_id } as wire::ReportRemovalCommand;
         Decommission(decommission);
-        CancelDecommission { broker: broker_id } as CancelDecommissionCommand;
+        CancelDecommission { broker: broker_id } as wire::CancelDecommissionCommand;
         AllowReplacement {
             broker: broker_id,
-            validate_only: validate_only;
+            validate_only;
             without avoid
-        } as AllowReplacementCommand;
-        ContinueMoves { ; without avoid, dead } as ContinueMovesCommand;
-        RemoveBroker { broker: broker_id } as RemoveBrokerCommand;
-        AlterPolicy { change: change, by: by, mask_key: mask_key, expected_user: expected_user }
-            as AlterPolicyCommand;
-        AlterClusterConfig { set: set, unset: unset } as ClusterConfigAltered;
-        SetMaintenance { broker: broker_id, enabled: enabled } as MaintenanceSet;
-        BindBucket { identity: identity } as BucketBound;
-        Backup(command);
+        } as wire::AllowReplacementCommand;
+        ContinueMoves { ; without avoid, dead } as wire::ContinueMovesCommand;
+        RemoveBroker { broker: broker_id } as wire::RemoveBrokerCommand;
+        AlterPolicy {
+            change,
+            by else "Actor is missing",
+            mask_key,
+            expected_user
+        } as wire::AlterPolicyCommand;
+        AlterClusterConfig { set, unset } as wire::ClusterConfigAltered;
+        SetMaintenance { broker: broker_id, enabled } as wire::MaintenanceSet;
+        BindBucket { identity } as wire::BucketBound;
+        Backup(command) as wire::BackupCommand;
         !Found;
         !ChangeClusterId;
         !Fork;
         !Within;
-    }
+    } else "the command is not known"
 }
 
 variants! {
     Response as WireResult {
-        Done {} as DoneResult;
-        BrokerRegistered { controller_replica: controller_replica_id } as BrokerRegisteredResult;
-        Superseded { start_number: start_number } as SupersededResult;
+        Done {} as wire::DoneResult;
+        BrokerRegistered {
+            controller_replica: controller_replica_id
+        } as wire::BrokerRegisteredResult;
+        Superseded { start_number } as wire::SupersededResult;
         TopicCreated {
-            topic_id: topic_id,
-            partitions: partitions,
-            replication_factor: replication_factor
-        } as TopicCreatedResult;
-        TopicDeleted { topic_id: topic_id } as TopicDeletedResult;
-        ProducerIds { first: first_producer_id, count: count } as ProducerIdsResult;
-        Moves(planned);
-        PolicyAltered {
-            removed_rules: removed_rules,
-            added_rules: added_rules
-        } as PolicyAlteredResult;
+            topic_id with zero_as_none,
+            partitions,
+            replication_factor
+        } as wire::TopicCreatedResult;
+        TopicDeleted { topic_id } as wire::TopicDeletedResult;
+        ProducerIds { first: first_producer_id, count } as wire::ProducerIdsResult;
+        Moves(moves) as wire::MovesResult;
+        PolicyAltered { removed_rules, added_rules } as wire::PolicyAlteredResult;
+    } else "the response is not known"
+}
+
+impl Command {
+    /// Encodes the command. Returns `None` for a command that never leaves its broker.
+    pub fn encode(&self) -> Option<WireCommand> {
+        Wire::encode(self)
+    }
+
+    /// Decodes a command. The error says which field is missing or malformed.
+    pub fn decode(command: WireCommand) -> Result<Self, String> {
+        Wire::decode(Some(command))
     }
 }
 
-impl Codec for Registration {
-    type Wire = wire::Broker;
+impl Response {
+    /// Encodes the response as the field `result` of its message.
+    pub fn encode(&self) -> Option<WireResult> {
+        Wire::encode(self)
+    }
 
+    /// Decodes a response. The error says which field is missing or malformed.
+    pub fn decode(result: WireResult) -> Result<Self, String> {
+        Wire::decode(Some(result))
+    }
+}
+
+impl Wire<wire::Broker> for Registration {
     fn encode(&self) -> wire::Broker {
         encode_registration(self)
     }
@@ -191,46 +190,25 @@ impl Codec for Registration {
     }
 }
 
-impl Codec for Vec<Vec<BrokerId>> {
-    type Wire = Vec<wire::ReplicaAssignment>;
+/// A field adapter for the brokers of each partition, because protobuf has no lists of lists.
+mod assignments {
+    use super::{BrokerId, Wire, wire};
 
-    fn encode(&self) -> Self::Wire {
-        let lists = self.iter().map(Codec::encode);
-        lists
-            .map(|broker_ids| wire::ReplicaAssignment { broker_ids })
-            .collect()
+    pub(super) fn encode(partitions: &[Vec<BrokerId>]) -> Vec<wire::ReplicaAssignment> {
+        let encode = |brokers: &Vec<BrokerId>| wire::ReplicaAssignment {
+            broker_ids: brokers.encode(),
+        };
+        partitions.iter().map(encode).collect()
     }
 
-    fn decode(assignments: Self::Wire) -> Result<Self, String> {
-        assignments
-            .into_iter()
-            .map(|one| Codec::decode(one.broker_ids))
-            .collect()
-    }
-}
-
-impl Codec for Vec<PartitionMove> {
-    type Wire = Vec<wire::PartitionMove>;
-
-    fn encode(&self) -> Self::Wire {
-        self.iter().map(Codec::encode).collect()
-    }
-
-    fn decode(moves: Self::Wire) -> Result<Self, String> {
-        moves.into_iter().map(Codec::decode).collect()
-    }
-}
-
-impl Codec for Vec<PlannedMove> {
-    type Wire = wire::MovesResult;
-
-    fn encode(&self) -> wire::MovesResult {
-        let moves = self.iter().map(Codec::encode).collect();
-        wire::MovesResult { moves }
-    }
-
-    fn decode(planned: wire::MovesResult) -> Result<Self, String> {
-        planned.moves.into_iter().map(Codec::decode).collect()
+    pub(super) fn decode(
+        messages: Vec<wire::ReplicaAssignment>,
+    ) -> Result<Vec<Vec<BrokerId>>, String> {
+        let mut partitions = Vec::new();
+        for message in messages {
+            partitions.push(Wire::decode(message.broker_ids)?);
+        }
+        Ok(partitions)
     }
 }
 
@@ -239,7 +217,7 @@ pub fn encode_registration(registration: &Registration) -> wire::Broker {
     wire::Broker {
         lost_controller_replica_id: registration.lost_controller_replica.map(|lost| lost.0),
         is_set_back: registration.is_set_back,
-        ..encode_broker(&registration.clone().with_replica(ReplicaId(0)))
+        ..registration.clone().with_replica(ReplicaId(0)).encode()
     }
 }
 
@@ -255,7 +233,7 @@ pub fn decode_registration(broker: wire::Broker) -> Result<Registration, String>
         controller_replica: _,
         state: _,
         start,
-    } = decode_broker(broker)?;
+    } = Broker::decode(broker)?;
     if id == BrokerId(0) {
         return Err("a broker has no number".to_owned());
     }
@@ -272,22 +250,22 @@ pub fn decode_registration(broker: wire::Broker) -> Result<Registration, String>
 
 /// The brokers of a cluster.
 pub fn encode_brokers<'a>(brokers: impl Iterator<Item = &'a Broker>) -> Vec<wire::Broker> {
-    brokers.map(encode_broker).collect()
+    brokers.map(Broker::encode).collect()
 }
 
 /// The brokers of a cluster that were sent. The error says what is wrong with them.
 pub fn decode_brokers(brokers: Vec<wire::Broker>) -> Result<Vec<Broker>, String> {
-    brokers.into_iter().map(decode_broker).collect()
+    Wire::decode(brokers)
 }
 
 /// The UUID of a cluster.
 pub fn encode_cluster_id(cluster_id: Uuid) -> Bytes {
-    encode_uuid(cluster_id)
+    cluster_id.encode()
 }
 
 /// The UUID of a cluster that was sent. The error says what is wrong with it.
 pub fn decode_cluster_id(bytes: &[u8]) -> Result<Uuid, String> {
-    decode_uuid(bytes)
+    Uuid::decode(Bytes::copy_from_slice(bytes))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use highwater_proto::TopicIdPartition;
+use highwater_proto::wire::omit_default;
 use prost::Message as _;
 
 use super::classic::group::{Change, ClassicGroup};
@@ -118,7 +119,7 @@ pub(super) fn of_share_part(group: &ShareGroup, change: &share::Change) -> usize
         Change::Founded { .. } | Change::QueuesSet(_) | Change::DeletionBegun => 0,
         Change::MemberSet(set) => member(&set.id),
         Change::MemberRemoved(id) => member(id),
-        Change::TopicSet(id, _) | Change::TopicRemoved(id) => {
+        Change::TopicSet { id, .. } | Change::TopicRemoved(id) => {
             group.topics.get(id).map_or(0, of_queued_topic)
         }
     };
@@ -172,10 +173,7 @@ fn of_member(member: &Member) -> usize {
             .sum::<usize>()
         + NUMBER
         + member.topics.len() * TOPIC_ID
-        + member
-            .tasks
-            .encode()
-            .map_or(0, |tasks| SMALL + tasks.encoded_len())
+        + omit_default::encode(&member.tasks).map_or(0, |tasks| SMALL + tasks.encoded_len())
 }
 
 fn of_target(target: &BTreeSet<TopicIdPartition>) -> usize {

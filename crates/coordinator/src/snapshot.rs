@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::Wire;
 use prost::Message;
 
-use super::group::{Group, Kind};
+use super::group::{Epoch, Group, Kind};
 use super::offsets::Offsets;
 use super::state::{Entry, State};
-use super::wire as codec;
-use super::{classic, consumer, share};
+use super::wire::{decode_committed, encode_committed, seen_topics};
+use super::{consumer, share};
 
 /// The version that this program writes.
 pub(super) const VERSION: u32 = 9;
@@ -30,7 +31,7 @@ pub(super) fn encode(state: &State) -> Bytes {
     let transactions: Vec<_> = state
         .transactions
         .events()
-        .map(|event| codec::encode_event(&event))
+        .map(|event| event.encode())
         .collect();
     let snapshot = wire::CoordinatorSnapshot {
         version: VERSION,
@@ -42,22 +43,24 @@ pub(super) fn encode(state: &State) -> Bytes {
 
 fn encode_group((id, entry): (&Arc<str>, &Entry)) -> wire::CoordinatedGroup {
     let group = &entry.group;
-    let (mut members, mut classic, mut share) = (Vec::new(), None, Vec::new());
+    let mut members = Vec::new();
+    let mut classic = None;
+    let mut share = Vec::new();
     match &group.kind {
         Kind::Consumer(group) => members = consumer::wire::encode_group(group),
-        Kind::Classic(group) => classic = Some(classic::wire::encode_group(group)),
+        Kind::Classic(group) => classic = Some(group.encode()),
         Kind::Share(group) => share = share::wire::encode_group(group),
     }
     wire::CoordinatedGroup {
         group_id: id.to_string(),
-        epoch: Some(codec::encode_epoch(
-            group.epoch,
-            group.catalog_version,
-            &group.topics,
-        )),
+        epoch: Some(wire::GroupEpochSet {
+            epoch: group.epoch.0,
+            catalog_version: group.catalog_version,
+            topics: seen_topics::encode(&group.topics),
+        }),
         empty_since_ms: group.empty_since_ms,
         members,
-        offsets: entry.offsets.iter().map(codec::encode_committed).collect(),
+        offsets: entry.offsets.iter().map(encode_committed).collect(),
         classic,
         share,
     }
@@ -88,29 +91,29 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
         }
     }
     for event in snapshot.transactions {
-        state.apply(&codec::decode_event(event)?)?;
+        state.apply(&Wire::decode(event)?)?;
     }
     Ok(state)
 }
 
 fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
-    let (epoch, catalog_version, topics) =
-        codec::decode_epoch(wire.epoch.ok_or("it has no epoch")?)?;
+    let epoch_set = wire.epoch.ok_or("it has no epoch")?;
+    let topics = seen_topics::decode(epoch_set.topics)?;
     let kind = match (wire.classic, wire.members.is_empty(), wire.share.is_empty()) {
         (None, _, true) => Kind::Consumer(consumer::wire::decode_group(wire.members)?),
-        (Some(group), true, true) => Kind::Classic(classic::wire::decode_group(group)?),
+        (Some(group), true, true) => Kind::Classic(Wire::decode(group)?),
         (None, true, false) => Kind::Share(share::wire::decode_group(wire.share)?),
         _ => return Err("it is of two kinds".to_owned()),
     };
     let group = Group {
-        epoch,
-        catalog_version,
+        epoch: Epoch(epoch_set.epoch),
+        catalog_version: epoch_set.catalog_version,
         topics: Arc::new(topics),
         empty_since_ms: wire.empty_since_ms,
         kind,
     };
     group.check()?;
-    let offsets = wire.offsets.into_iter().map(codec::decode_committed);
+    let offsets = wire.offsets.into_iter().map(decode_committed);
     Ok(Entry {
         group: Arc::new(group),
         offsets: offsets.collect::<Result<Offsets, _>>()?,

@@ -6,10 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::TopicId;
-use highwater_proto::internal::v1 as wire;
 
 use super::catalog::Catalog;
-use super::wire::{decode_topic, encode_topic};
 
 /// A state copy that lags by at most this many records counts as caught up, so it can take over.
 const CAUGHT_UP_RECORDS: u64 = 10_000;
@@ -96,49 +94,6 @@ impl Tasks {
                 .map(|partition| (name.clone(), *partition))
         });
         tasks.collect()
-    }
-
-    pub(crate) fn encode(&self) -> Option<wire::MemberTasks> {
-        let copy = |(partition, lag_class): (&u32, &u32)| wire::StateCopy {
-            partition: *partition,
-            lag_class: *lag_class,
-        };
-        let stages = self.stages.iter().map(|(name, stage)| wire::MemberStage {
-            name: name.clone(),
-            topic_names: stage.names.iter().cloned().collect(),
-            format: stage.format,
-            keeps_state: stage.keeps_state,
-            topic_ids: stage.topics.iter().copied().map(encode_topic).collect(),
-            copies: stage.copies.iter().map(copy).collect(),
-            standby_partitions: stage.standbys.iter().copied().collect(),
-        });
-        (*self != Self::default()).then(|| wire::MemberTasks {
-            stages: stages.collect(),
-            standbys: self.standbys,
-        })
-    }
-
-    pub(crate) fn decode(tasks: wire::MemberTasks) -> Result<Self, String> {
-        let stages = tasks.stages.into_iter().map(|stage| {
-            let topics = stage.topic_ids.iter().map(|id| decode_topic(id));
-            let decoded = Stage {
-                names: stage.topic_names.into_iter().collect(),
-                format: stage.format,
-                keeps_state: stage.keeps_state,
-                topics: topics.collect::<Result<_, _>>()?,
-                copies: stage
-                    .copies
-                    .iter()
-                    .map(|copy| (copy.partition, copy.lag_class))
-                    .collect(),
-                standbys: stage.standby_partitions.into_iter().collect(),
-            };
-            Ok((stage.name, decoded))
-        });
-        Ok(Self {
-            stages: stages.collect::<Result<_, String>>()?,
-            standbys: tasks.standbys,
-        })
     }
 
     fn changed(&self, change: impl Fn(&String, &mut Stage)) -> Self {

@@ -1,21 +1,20 @@
 //! The events of a coordinator as bytes: the protobuf messages of `coordinator_events.proto`. Lists
 //! are sorted, so that equal events give equal bytes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::{Wire, integers, variants};
 use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
 use prost::Message;
 use wire::coordinator_event::Event as WireEvent;
 
-use super::classic;
 use super::command::CommitItem;
-use super::consumer;
 use super::event::{Change, Event};
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
-use super::{share, transaction};
+use super::{consumer, transaction};
 
 /// The format version of the events that this build writes and reads.
 pub(super) const VERSION: u32 = 1;
@@ -24,7 +23,7 @@ pub(super) const VERSION: u32 = 1;
 pub(super) fn encode(events: &[Event]) -> Bytes {
     let message = wire::CoordinatorEvents {
         version: VERSION,
-        events: events.iter().map(encode_event).collect(),
+        events: events.iter().map(Event::encode).collect(),
     };
     message.encode_to_vec().into()
 }
@@ -38,138 +37,88 @@ pub(super) fn decode(data: &[u8]) -> Result<Vec<Event>, String> {
             message.version
         ));
     }
-    message.events.into_iter().map(decode_event).collect()
+    Wire::decode(message.events)
 }
 
-pub(super) fn encode_event(event: &Event) -> wire::CoordinatorEvent {
-    let change = match &event.change {
-        Change::EpochSet {
+integers!(Epoch(u64));
+
+variants! {
+    Change as WireEvent {
+        EpochSet {
             epoch,
             catalog_version,
-            topics,
-        } => WireEvent::GroupEpochSet(encode_epoch(*epoch, *catalog_version, topics)),
-        Change::Consumer(change) => consumer::wire::encode_change(change),
-        Change::OffsetsCommitted { at_ms, offsets } => {
-            WireEvent::OffsetsCommitted(wire::OffsetsCommitted {
-                at_ms: *at_ms,
-                offsets: offsets.iter().map(encode_offset).collect(),
-            })
+            topics with seen_topics
+        } as wire::GroupEpochSet => GroupEpochSet;
+        OffsetsCommitted { at_ms, offsets } as wire::OffsetsCommitted;
+        OffsetsRemoved(partitions with partition_list) as wire::OffsetsRemoved;
+        OffsetsExpired { committed_until_ms } as wire::OffsetsExpired;
+        Removed {} as wire::GroupRemoved => GroupRemoved;
+        Classic { at_ms, change } as wire::ClassicEvent;
+        Share { at_ms, change } as wire::ShareEvent;
+        !Consumer;
+        !Transaction;
+        _ => "the event is about a consumer or a transaction";
+    } else "it holds an event of an unknown kind"
+}
+
+/// The changes of consumers and transactions are enums of their own, but share the one `oneof` of
+/// the message with all other changes.
+impl Wire<wire::CoordinatorEvent> for Event {
+    fn encode(&self) -> wire::CoordinatorEvent {
+        let event = match &self.change {
+            Change::Consumer(change) => Some(consumer::wire::encode_change(change)),
+            Change::Transaction(change) => Some(transaction::wire::encode_change(change)),
+            change => change.encode(),
+        };
+        wire::CoordinatorEvent {
+            group_id: self.group.encode(),
+            event,
         }
-        Change::OffsetsRemoved(partitions) => WireEvent::OffsetsRemoved(wire::OffsetsRemoved {
-            partitions: encode_indexes(partitions.iter()),
-        }),
-        Change::OffsetsExpired { committed_until_ms } => {
-            WireEvent::OffsetsExpired(wire::OffsetsExpired {
-                committed_until_ms: *committed_until_ms,
-            })
-        }
-        Change::Transaction(change) => transaction::wire::encode_change(change),
-        Change::Removed => WireEvent::GroupRemoved(wire::GroupRemoved {}),
-        Change::Classic { at_ms, change } => WireEvent::Classic(wire::ClassicEvent {
-            at_ms: *at_ms,
-            change: Some(classic::wire::encode_change(change)),
-        }),
-        Change::Share { at_ms, change } => {
-            WireEvent::Share(share::wire::encode_event(*at_ms, change))
-        }
-    };
-    wire::CoordinatorEvent {
-        group_id: event.group.to_string(),
-        event: Some(change),
+    }
+
+    fn decode(message: wire::CoordinatorEvent) -> Result<Self, String> {
+        let change = match message.event {
+            Some(
+                event @ (WireEvent::MemberSet(_)
+                | WireEvent::MemberRemoved(_)
+                | WireEvent::MemberTargetSet(_)
+                | WireEvent::MemberHeldSet(_)),
+            ) => Change::Consumer(consumer::wire::decode_change(event)?),
+            Some(
+                event @ (WireEvent::TransactionSet(_)
+                | WireEvent::OffsetsStaged(_)
+                | WireEvent::StagingEnded(_)
+                | WireEvent::StagingForgotten(_)),
+            ) => Change::Transaction(transaction::wire::decode_change(&message.group_id, event)?),
+            event => Change::decode(event)?,
+        };
+        Ok(Self {
+            group: message.group_id.into(),
+            change,
+        })
     }
 }
 
-pub(super) fn decode_event(event: wire::CoordinatorEvent) -> Result<Event, String> {
-    let change = match event.event.ok_or("it holds an event of an unknown kind")? {
-        WireEvent::GroupEpochSet(set) => {
-            let (epoch, catalog_version, topics) = decode_epoch(set)?;
-            Change::EpochSet {
-                epoch,
-                catalog_version,
-                topics,
-            }
+impl Wire<wire::KeptOffset> for CommitItem {
+    fn encode(&self) -> wire::KeptOffset {
+        wire::KeptOffset {
+            topic_id: self.partition.topic.encode(),
+            partition: self.partition.index.0,
+            offset: self.offset,
+            leader_epoch: self.leader_epoch,
+            metadata: self.metadata.clone(),
+            committed_at_ms: 0,
         }
-        event @ (WireEvent::MemberSet(_)
-        | WireEvent::MemberRemoved(_)
-        | WireEvent::MemberTargetSet(_)
-        | WireEvent::MemberHeldSet(_)) => Change::Consumer(consumer::wire::decode_change(event)?),
-        WireEvent::OffsetsCommitted(committed) => Change::OffsetsCommitted {
-            at_ms: committed.at_ms,
-            offsets: committed
-                .offsets
-                .into_iter()
-                .map(decode_offset)
-                .collect::<Result<_, _>>()?,
-        },
-        WireEvent::OffsetsRemoved(removed) => {
-            Change::OffsetsRemoved(decode_indexes(removed.partitions)?)
-        }
-        WireEvent::OffsetsExpired(expired) => Change::OffsetsExpired {
-            committed_until_ms: expired.committed_until_ms,
-        },
-        WireEvent::GroupRemoved(_) => Change::Removed,
-        WireEvent::Classic(event) => Change::Classic {
-            at_ms: event.at_ms,
-            change: classic::wire::decode_change(event.change)?,
-        },
-        WireEvent::Share(event) => Change::Share {
-            at_ms: event.at_ms,
-            change: share::wire::decode_change(event.change)?,
-        },
-        other => Change::Transaction(transaction::wire::decode_change(&event.group_id, other)?),
-    };
-    Ok(Event {
-        group: event.group_id.into(),
-        change,
-    })
-}
-
-pub(super) fn encode_epoch(
-    epoch: Epoch,
-    catalog_version: u64,
-    topics: &BTreeMap<TopicId, u32>,
-) -> wire::GroupEpochSet {
-    let seen = |(id, partitions): (&TopicId, &u32)| wire::SeenTopic {
-        topic_id: encode_topic(*id),
-        partitions: *partitions,
-    };
-    wire::GroupEpochSet {
-        epoch: epoch.0,
-        catalog_version,
-        topics: topics.iter().map(seen).collect(),
     }
-}
 
-pub(super) fn decode_epoch(
-    set: wire::GroupEpochSet,
-) -> Result<(Epoch, u64, BTreeMap<TopicId, u32>), String> {
-    let seen = |topic: wire::SeenTopic| Ok((decode_topic(&topic.topic_id)?, topic.partitions));
-    let topics = set
-        .topics
-        .into_iter()
-        .map(seen)
-        .collect::<Result<_, String>>()?;
-    Ok((Epoch(set.epoch), set.catalog_version, topics))
-}
-
-pub(super) fn encode_offset(offset: &CommitItem) -> wire::KeptOffset {
-    wire::KeptOffset {
-        topic_id: encode_topic(offset.partition.topic),
-        partition: offset.partition.index.0,
-        offset: offset.offset,
-        leader_epoch: offset.leader_epoch,
-        metadata: offset.metadata.clone(),
-        committed_at_ms: 0,
+    fn decode(offset: wire::KeptOffset) -> Result<Self, String> {
+        Ok(Self {
+            partition: partition(&offset.topic_id, offset.partition)?,
+            offset: offset.offset,
+            leader_epoch: offset.leader_epoch,
+            metadata: offset.metadata,
+        })
     }
-}
-
-pub(super) fn decode_offset(offset: wire::KeptOffset) -> Result<CommitItem, String> {
-    Ok(CommitItem {
-        partition: partition(&offset.topic_id, offset.partition)?,
-        offset: offset.offset,
-        leader_epoch: offset.leader_epoch,
-        metadata: offset.metadata,
-    })
 }
 
 /// Encodes a committed offset for a snapshot.
@@ -177,7 +126,7 @@ pub(super) fn encode_committed(
     (partition, offset): (&TopicIdPartition, &CommittedOffset),
 ) -> wire::KeptOffset {
     wire::KeptOffset {
-        topic_id: encode_topic(partition.topic),
+        topic_id: partition.topic.encode(),
         partition: partition.index.0,
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
@@ -191,53 +140,120 @@ pub(super) fn decode_committed(
     kept: wire::KeptOffset,
 ) -> Result<(TopicIdPartition, CommittedOffset), String> {
     let at_ms = kept.committed_at_ms;
-    let offset = decode_offset(kept)?;
+    let offset = CommitItem::decode(kept)?;
     Ok((offset.partition, offset.committed(at_ms)))
 }
 
-/// Encodes partitions, grouping consecutive ones of the same topic.
-pub(super) fn encode_indexes<'a>(
-    partitions: impl Iterator<Item = &'a TopicIdPartition>,
-) -> Vec<wire::IndexesOfTopic> {
-    let mut topics: Vec<(TopicId, Vec<u32>)> = Vec::new();
-    for partition in partitions {
-        match topics.last_mut() {
-            Some((topic, indexes)) if *topic == partition.topic => indexes.push(partition.index.0),
-            _ => topics.push((partition.topic, vec![partition.index.0])),
-        }
-    }
-    let encode = |(topic, partitions)| wire::IndexesOfTopic {
-        topic_id: encode_topic(topic),
-        partitions,
-    };
-    topics.into_iter().map(encode).collect()
-}
-
-pub(super) fn decode_indexes(
-    topics: Vec<wire::IndexesOfTopic>,
-) -> Result<Vec<TopicIdPartition>, String> {
-    let mut partitions = Vec::new();
-    for topic in topics {
-        for index in topic.partitions {
-            partitions.push(partition(&topic.topic_id, index)?);
-        }
-    }
-    Ok(partitions)
-}
-
-pub(super) fn partition(topic_id: &[u8], index: u32) -> Result<TopicIdPartition, String> {
+pub(super) fn partition(topic: &[u8], index: u32) -> Result<TopicIdPartition, String> {
     Ok(TopicIdPartition {
-        topic: decode_topic(topic_id)?,
+        topic: decode_topic(topic)?,
         index: PartitionIndex(index),
     })
 }
 
-pub(super) fn encode_topic(id: TopicId) -> Bytes {
-    Bytes::copy_from_slice(id.as_bytes())
+fn decode_topic(bytes: &[u8]) -> Result<TopicId, String> {
+    TopicId::from_slice(bytes).ok_or_else(|| format!("a topic id has {} bytes", bytes.len()))
 }
 
-pub(super) fn decode_topic(bytes: &[u8]) -> Result<TopicId, String> {
-    TopicId::from_slice(bytes).ok_or_else(|| format!("a topic id has {} bytes", bytes.len()))
+/// A field adapter for a topic id, whose error names the topic id rather than any UUID.
+pub(super) mod topic_id {
+    use super::{Bytes, TopicId, Wire, decode_topic};
+
+    pub(crate) fn encode(id: &TopicId) -> Bytes {
+        id.encode()
+    }
+
+    pub(crate) fn decode(bytes: Bytes) -> Result<TopicId, String> {
+        decode_topic(&bytes)
+    }
+}
+
+/// A field adapter for a set of [`topic_id`]s.
+pub(super) mod topic_ids {
+    use super::{BTreeSet, Bytes, TopicId, Wire, topic_id};
+
+    pub(crate) fn encode(ids: &BTreeSet<TopicId>) -> Vec<Bytes> {
+        ids.encode()
+    }
+
+    pub(crate) fn decode(fields: Vec<Bytes>) -> Result<BTreeSet<TopicId>, String> {
+        let mut ids = BTreeSet::new();
+        for bytes in fields {
+            ids.insert(topic_id::decode(bytes)?);
+        }
+        Ok(ids)
+    }
+}
+
+/// A field adapter for the subscribed topics of a group, with their partition counts.
+pub(super) mod seen_topics {
+    use super::{BTreeMap, TopicId, topic_id, wire};
+
+    pub(crate) fn encode(topics: &BTreeMap<TopicId, u32>) -> Vec<wire::SeenTopic> {
+        let encode = |(id, partitions): (&TopicId, &u32)| wire::SeenTopic {
+            topic_id: topic_id::encode(id),
+            partitions: *partitions,
+        };
+        topics.iter().map(encode).collect()
+    }
+
+    pub(crate) fn decode(messages: Vec<wire::SeenTopic>) -> Result<BTreeMap<TopicId, u32>, String> {
+        let mut topics = BTreeMap::new();
+        for topic in messages {
+            topics.insert(topic_id::decode(topic.topic_id)?, topic.partitions);
+        }
+        Ok(topics)
+    }
+}
+
+/// A field adapter for partitions. Consecutive partitions of the same topic share one message.
+mod partition_list {
+    use super::{TopicIdPartition, partition, topic_id, wire};
+
+    pub(super) fn encode<'a>(
+        partitions: impl IntoIterator<Item = &'a TopicIdPartition>,
+    ) -> Vec<wire::IndexesOfTopic> {
+        let mut topics: Vec<wire::IndexesOfTopic> = Vec::new();
+        for TopicIdPartition { topic, index } in partitions {
+            match topics.last_mut() {
+                Some(last) if last.topic_id[..] == topic.as_bytes()[..] => {
+                    last.partitions.push(index.0);
+                }
+                _ => topics.push(wire::IndexesOfTopic {
+                    topic_id: topic_id::encode(topic),
+                    partitions: vec![index.0],
+                }),
+            }
+        }
+        topics
+    }
+
+    pub(super) fn decode(
+        topics: Vec<wire::IndexesOfTopic>,
+    ) -> Result<Vec<TopicIdPartition>, String> {
+        let mut partitions = Vec::new();
+        for topic in topics {
+            for index in topic.partitions {
+                partitions.push(partition(&topic.topic_id, index)?);
+            }
+        }
+        Ok(partitions)
+    }
+}
+
+/// A field adapter for a set of partitions, which is written as a [`partition_list`].
+pub(super) mod partition_set {
+    use super::{BTreeSet, TopicIdPartition, partition_list, wire};
+
+    pub(crate) fn encode(partitions: &BTreeSet<TopicIdPartition>) -> Vec<wire::IndexesOfTopic> {
+        partition_list::encode(partitions)
+    }
+
+    pub(crate) fn decode(
+        topics: Vec<wire::IndexesOfTopic>,
+    ) -> Result<BTreeSet<TopicIdPartition>, String> {
+        Ok(partition_list::decode(topics)?.into_iter().collect())
+    }
 }
 
 #[cfg(test)]
@@ -251,10 +267,10 @@ mod tests {
     use crate::assignor::Assignor;
     use crate::consumer::group::Change as ConsumerChange;
     use crate::consumer::member::{CurrentAssignment, Member};
-    use crate::snapshot;
     use crate::state::State;
     use crate::subscription::Subscription;
     use crate::tasks::Tasks;
+    use crate::{classic, share, snapshot};
 
     fn partition(topic: u128, index: u32) -> TopicIdPartition {
         TopicIdPartition {
@@ -430,7 +446,7 @@ mod tests {
         empty.groups[0].empty_since_ms = Some(1);
         snapshot::decode(&empty.encode_to_vec()).unwrap_err();
         let mut mixed = wire::CoordinatorSnapshot::decode(&bytes[..]).unwrap();
-        mixed.groups[0].classic = Some(classic::wire::encode_group(&Default::default()));
+        mixed.groups[0].classic = Some(classic::group::ClassicGroup::default().encode());
         mixed.groups[0].empty_since_ms = Some(1);
         snapshot::decode(&mixed.encode_to_vec()).unwrap_err();
         let mut shared = wire::CoordinatorSnapshot::decode(&bytes[..]).unwrap();

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use highwater_access::wire::Wire;
 use highwater_access::{Change, Login, ResourceType};
 use highwater_net::ConnectionInfo;
 use highwater_net::login::Session;
 use highwater_operations::{AccessControl, within};
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, v1};
 use tonic::{Request, Response, Status};
 
@@ -86,7 +86,8 @@ impl Access {
             address: address.map_err(|_| invalid("`address` is not an IP address"))?,
             ..Login::of(decode(request.principal)?)
         };
-        let resource = decode::<ResourceType>(request.resource_type)?.named(&request.resource_name);
+        let resource =
+            decode::<ResourceType, _>(request.resource_type)?.named(&request.resource_name);
         let explaining = self
             .0
             .explain(&caller, subject, decode(request.operation)?, resource);
@@ -117,6 +118,6 @@ impl Access {
     }
 }
 
-fn decode<T: Wire>(message: T::Message) -> Result<T, ApiError> {
-    Ok(T::decode(message)?)
+fn decode<T: Wire<M>, M>(message: M) -> Result<T, ApiError> {
+    Ok(T::decode(message).map_err(highwater_access::Error::Invalid)?)
 }

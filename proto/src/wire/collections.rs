@@ -4,7 +4,10 @@
 //! collecting an iterator into a `Result` generates several times as much code.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 use std::sync::Arc;
+
+use bytes::Bytes;
 
 use super::Wire;
 use crate::internal::v1 as internal;
@@ -126,20 +129,34 @@ impl<K: Wire<M::Key>, V: Wire<M::Value>, M: Pair> Wire<M> for (K, V) {
     }
 }
 
-/// A message of two fields, which is a tuple or an entry of a map in Rust.
+impl Wire<internal::LaterChunks> for Range<u64> {
+    fn encode(&self) -> internal::LaterChunks {
+        internal::LaterChunks {
+            start_offset: self.start,
+            end_offset: self.end,
+        }
+    }
+
+    fn decode(chunks: internal::LaterChunks) -> Result<Self, String> {
+        Ok(chunks.start_offset..chunks.end_offset)
+    }
+}
+
+/// A message that consists of a key and a value. In Rust it is a tuple or an entry of a map.
 pub trait Pair {
-    /// The type of the first field.
+    /// The type of the key.
     type Key;
-    /// The type of the second field.
+    /// The type of the value.
     type Value;
 
-    /// Builds the message from its fields.
+    /// Builds the message from its key and value.
     fn join(key: Self::Key, value: Self::Value) -> Self;
 
     /// Takes the message apart.
     fn split(self) -> (Self::Key, Self::Value);
 }
 
+/// Messages of two fields: the key and the value.
 macro_rules! pairs {
     ($($message:path { $key:ident: $key_type:ty, $value:ident: $value_type:ty })+) => {$(
         impl Pair for $message {
@@ -161,5 +178,46 @@ macro_rules! pairs {
 
 pairs! {
     crate::v1::DroppedPoints { cluster_id: String, count: u64 }
+    internal::AwaitedBatch { partition: Option<internal::PartitionOfTopic>, next_sequence: i32 }
+    internal::ClassicAssignment { member_id: String, assignment: Bytes }
+    internal::ClassicPendingId { member_id: String, session_timeout_ms: u32 }
     internal::ConfigValue { name: String, value: String }
+    internal::Inheritance { cluster_id: Bytes, owned_below: u64 }
+    internal::OpenInPartition {
+        producer: Option<internal::TransactionProducer>,
+        partition: Option<internal::PartitionOfTopic>
+    }
+    internal::PrunedTopic { topic_id: Bytes, since: u64 }
+    internal::RetiredDirectory { incarnation_id: Bytes, broker_id: u32 }
+    internal::StateCopy { partition: u32, lag_class: u32 }
+    internal::Tenure { first_number: u64, tenure: u64 }
+}
+
+/// Messages with one field for the key. The value is the rest of the message, so its row in
+/// [`records!`](super::records) ignores that field.
+macro_rules! keyed {
+    ($($message:path { $key:ident: $key_type:ty })+) => {$(
+        impl Pair for $message {
+            type Key = $key_type;
+            type Value = Self;
+
+            #[inline]
+            fn join(key: $key_type, mut value: Self) -> Self {
+                value.$key = key;
+                value
+            }
+
+            #[inline]
+            fn split(mut self) -> ($key_type, Self) {
+                (std::mem::take(&mut self.$key), self)
+            }
+        }
+    )+};
+}
+
+keyed! {
+    internal::DroppedQueue { group: String }
+    internal::MemberStage { name: String }
+    internal::RemovedReplica { replica_id: u64 }
+    internal::SuspectPartition { group_id: u64 }
 }

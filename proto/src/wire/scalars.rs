@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::Wire;
+use super::{Wire, integers};
 use crate::{BrokerId, Offset, PartitionIndex, ProducerId, ReplicaId, Sequence, TopicId};
 
 macro_rules! unchanged {
@@ -26,22 +26,6 @@ macro_rules! unchanged {
 }
 
 unchanged!(bool, i32, i64, u32, u64, f64, String, Bytes);
-
-macro_rules! integers {
-    ($($id:ident($integer:ty)),+) => {$(
-        impl Wire<$integer> for $id {
-            #[inline]
-            fn encode(&self) -> $integer {
-                self.0
-            }
-
-            #[inline]
-            fn decode(field: $integer) -> Result<Self, String> {
-                Ok(Self(field))
-            }
-        }
-    )+};
-}
 
 integers!(
     BrokerId(u32),

@@ -1,5 +1,5 @@
 //! The table macros. `macro_export` puts a macro at the root of the crate, so they are hidden there
-//! and [`wire`](super) exports them under their short names.
+//! and [`wire`](super) exports them.
 
 /// Implements [`Wire`](crate::wire::Wire) for structs. Each row is `Struct as Message { fields }`.
 ///
@@ -7,7 +7,7 @@
 /// |---|---|
 /// | `name` | The message has a field of the same name. |
 /// | `id: member_id` | The message calls the field `member_id`. |
-/// | `rack with adapter` | The functions `encode` and `decode` of the module `adapter` convert it. |
+/// | `rack with adapter` | `adapter::encode` and `adapter::decode` convert the field. |
 /// | `by else "text"` | A nested message that must be present, with the error if it is not. |
 /// | `; without a, b` | Fields of the struct that are not written. They decode as their default. |
 /// | `; ignoring a, b` | Fields of the message that are written as their default and not read. |
@@ -36,7 +36,7 @@
 /// ```
 #[doc(hidden)]
 #[macro_export]
-macro_rules! __wire_records {
+macro_rules! records {
     ($($record:ty as $message:path { $($fields:tt)* })+) => {$(
         impl $crate::wire::Wire<$message> for $record {
             fn encode(&self) -> $message {
@@ -61,13 +61,15 @@ macro_rules! __wire_records {
 /// | `Variant(value);` | The value is the whole case. `value with adapter` also works. |
 /// | `Variant(= true);` | The variant has no data, and the case has this constant. |
 /// | `Variant(value) => Case;` | The `oneof` has another name for the case. Any row may end so. |
-/// | `!Variant;` | The variant is never written, and encodes as `None`. These rows come last. |
+/// | `!Variant;` | The variant is never written, and encodes as `None`. These rows come next. |
+/// | `_ => "text";` | As the last row: the error for the cases that belong to other types. |
 #[doc(hidden)]
 #[macro_export]
-macro_rules! __wire_variants {
+macro_rules! variants {
     ($kind:ty as $oneof:ident {
         $($variant:ident $data:tt $(as $message:path)? $(=> $case:ident)?;)+
         $(!$unwritten:ident;)*
+        $(_ => $foreign:literal;)?
     } else $unknown:literal) => {
         impl $crate::wire::Wire<Option<$oneof>> for $kind {
             fn encode(&self) -> Option<$oneof> {
@@ -85,6 +87,7 @@ macro_rules! __wire_variants {
                     $($crate::__wire_row!(case $oneof [$($case)? $variant] (data)) => {
                         $crate::__wire_row!(decode data [Self::$variant] $data $($message)?)
                     })+
+                    $(_ => return Err($foreign.into()),)?
                 })
             }
         }
@@ -96,7 +99,7 @@ macro_rules! __wire_variants {
 /// number that is not listed, to an error or to a fallback.
 #[doc(hidden)]
 #[macro_export]
-macro_rules! __wire_enumerations {
+macro_rules! enumerations {
     ($($kind:ty as $protobuf:ty {
         $($variant:ident $(: $name:ident)?),+ $(,)?
     } else $unknown:expr;)+) => {$(
@@ -113,6 +116,25 @@ macro_rules! __wire_enumerations {
                 })+
                 let unknown: fn(i32) -> ::std::result::Result<Self, String> = $unknown;
                 unknown(number)
+            }
+        }
+    )+};
+}
+
+/// Implements [`Wire`](crate::wire::Wire) for newtypes over an integer, such as `BrokerId(u32)`.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! integers {
+    ($($id:ident($integer:ty)),+) => {$(
+        impl $crate::wire::Wire<$integer> for $id {
+            #[inline]
+            fn encode(&self) -> $integer {
+                self.0
+            }
+
+            #[inline]
+            fn decode(field: $integer) -> ::std::result::Result<Self, String> {
+                Ok(Self(field))
             }
         }
     )+};

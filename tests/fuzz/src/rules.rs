@@ -4,8 +4,8 @@ use std::fmt::{Debug, Display};
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use highwater_access::wire::Wire;
 use highwater_access::{Error, Pattern, Rule};
+use highwater_proto::wire::Wire;
 
 /// The input is the effect, principal, operation, type of resource, name and host, with commas
 /// between them.

@@ -68,7 +68,7 @@ const PURE: &[&str] = &[
     "crates/coordinator/src/view.rs",
     "crates/coordinator/src/wire.rs",
     "crates/controller/src/machine/",
-    "crates/controller/src/encoding",
+    "crates/controller/src/encoding.rs",
     "crates/controller/src/event.rs",
     "crates/controller/src/feature.rs",
     "crates/controller/src/group_configs.rs",

@@ -21,7 +21,6 @@ mod topics;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use highwater_access::Operation::{Read, Write};
-use highwater_access::wire::Wire as _;
 use highwater_access::{Operation, Principal, Resource, Rule, RuleFilter, RulesChange, UserAction};
 use highwater_auth::scram::{Hash, Verifier};
 use highwater_broker::{Broker, BrokerBuilder};
@@ -29,6 +28,7 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::*;
 use highwater_kit::eventually;
 use highwater_proto::batch::Compression;
+use highwater_proto::wire::Wire as _;
 use highwater_proto::{ApiError, Reason, v1};
 use tonic::transport::{Channel, Endpoint};
 use v1::access_service_client::AccessServiceClient;

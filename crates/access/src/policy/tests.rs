@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use highwater_proto::wire::Wire as _;
+
 use super::*;
-use crate::wire::Wire as _;
 use crate::*;
 
 fn change(policy: &mut Policy, change: Change) -> Result<Delta, Error> {
-    let delta = policy.plan(&Change::decode(change.encode())?, 1000, b"key")?;
-    policy.apply(&Delta::decode(delta.encode())?);
+    let sent = Change::decode(change.encode()).map_err(Error::Invalid)?;
+    let delta = policy.plan(&sent, 1000, b"key")?;
+    policy.apply(&Delta::decode(delta.encode()).unwrap());
     let mut restored = Policy::default();
-    restored.apply(&Delta::decode(policy.snapshot().encode())?);
+    restored.apply(&Delta::decode(policy.snapshot().encode()).unwrap());
     assert_eq!(restored, *policy);
     Ok(delta)
 }

@@ -1,11 +1,11 @@
 //! The index against a model that scans all rules.
 
+use highwater_proto::wire::Wire as _;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
 use super::*;
-use crate::wire::Wire as _;
 
 const TYPES: &[ResourceType] = &[ResourceType::Topic, ResourceType::Group];
 

@@ -1,13 +1,7 @@
 //! The backup's state, events and commands as messages.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-
-use bytes::Bytes;
-use highwater_consensus::GroupId;
-use highwater_proto::TopicId;
 use highwater_proto::internal::v1 as wire;
-use uuid::Uuid;
+use highwater_proto::wire::{Wire, enumerations, records, variants};
 use wire::backup_command::Command as WireCommand;
 use wire::backup_event::Event as WireEvent;
 
@@ -15,236 +9,107 @@ use super::{
     Backup, BackupCommand, BackupEvent, Damage, Hold, HoldCause, KeptPoint, PointId,
     RestoreCluster, RestoreTopic, Succession, Suspect, TopicRestore,
 };
-use crate::codec::{Codec, records, variants};
 
 records! {
-    PointId as PointId { cluster: cluster_id, number: number, tenure: tenure }
-    TopicRestore as TopicRestore {
+    PointId as wire::PointId { cluster: cluster_id, number, tenure }
+    KeptPoint as wire::KeptPoint {
+        id else "a point has no name",
+        time_ms,
+        is_exact,
+        ordinal,
+        is_extra
+    }
+    Hold as wire::Hold { cause, since, points }
+    Suspect as wire::SuspectPartition { since, reports, reads; ignoring group_id }
+    Backup as wire::BackupState {
+        begun,
+        is_requested,
+        tenures,
+        kept,
+        inherited,
+        hold,
+        restores with restores,
+        damaged,
+        suspects,
+        pruned_topics,
+        retention_holds,
+        prunings
+    }
+    TopicRestore as wire::TopicRestore {
         topic: topic_id,
         source: source_topic_id,
-        partitions: partitions,
-        point: point,
-        since: since,
-        with_groups: with_groups,
-        holds_retention: holds_retention,
-        later: later
+        partitions,
+        point,
+        since,
+        with_groups,
+        holds_retention,
+        later
     }
-    Damage as DamageReported { points: points, groups: group_ids, reads: reads }
-    Succession as ClusterRestored {
-        point: point,
-        origins: origins,
+    Damage as wire::DamageReported { points, groups: group_ids, reads }
+    Succession as wire::ClusterRestored {
+        point else "a point is missing",
+        origins,
         bucket: bucket_identity,
         next_group: next_group_id,
         next_producer: next_producer_id,
-        is_trial: is_trial
+        is_trial
     }
-    RestoreCluster as RestoreClusterCommand {
-        point: point,
-        image: image,
-        max_replicas: max_replicas,
-        is_trial: is_trial,
-        by: by,
-        validate_only: validate_only;
+    RestoreCluster as wire::RestoreClusterCommand {
+        point else "a point is missing",
+        image,
+        max_replicas,
+        is_trial,
+        by else "Actor is missing",
+        validate_only;
         without avoid
     }
-    RestoreTopic as RestoreTopicCommand {
-        point: point,
+    RestoreTopic as wire::RestoreTopicCommand {
+        point,
         source: source_topic_id,
-        topic_id: topic_id,
-        name: name,
-        partitions: partitions,
-        replication_factor: replication_factor,
-        configs: configs,
-        with_groups: with_groups,
-        holds_retention: holds_retention,
-        later: later,
-        validate_only: validate_only;
+        topic_id,
+        name,
+        partitions,
+        replication_factor,
+        configs,
+        with_groups,
+        holds_retention,
+        later,
+        validate_only;
         without avoid
     }
 }
 
 variants! {
     BackupEvent as WireEvent {
-        PointRequested {} as PointRequested;
-        PointBegun { tenure: tenure } as PointBegun;
-        PointKept { point: point, dropped: dropped } as PointKept;
+        PointRequested {} as wire::PointRequested;
+        PointBegun { tenure } as wire::PointBegun;
+        PointKept { point else "a point is missing", dropped } as wire::PointKept;
         ClusterRestored(succession);
         TopicRestored(restore);
-        HoldReleased { adopted: adopted } as HoldReleased;
+        HoldReleased { adopted } as wire::HoldReleased;
         DamageReported(damage);
-        Reset { identity: bucket_identity } as BackupReset;
-        Pruned { dropped: dropped, topics: topic_ids } as BackupPruned;
-    }
+        Reset { identity: bucket_identity } as wire::BackupReset;
+        Pruned { dropped, topics: topic_ids } as wire::BackupPruned;
+    } else "it holds an event of an unknown kind"
 }
 
 variants! {
     BackupCommand as WireCommand {
-        RequestPoint {} as PointRequested;
+        RequestPoint {} as wire::PointRequested;
         RestoreCluster(restore);
         RestoreTopic(restore);
-        Release { adopted: adopted } as HoldReleased;
+        Release { adopted } as wire::HoldReleased;
         ReportDamage(damage);
-        Reset { identity: bucket_identity } as BackupReset;
-        Prune { topics: topic_ids } as PruneBackupCommand;
+        Reset { identity: bucket_identity } as wire::BackupReset;
+        Prune { topics: topic_ids } as wire::PruneBackupCommand;
         !BeginPoint;
         !KeepPoint;
-    }
+    } else "the command is not known"
 }
 
-impl Codec for BackupEvent {
-    type Wire = wire::BackupEvent;
-
-    fn encode(&self) -> Self::Wire {
-        let event = Self::encode(self);
-        wire::BackupEvent { event }
-    }
-
-    fn decode(message: Self::Wire) -> Result<Self, String> {
-        Self::decode(
-            message
-                .event
-                .ok_or("it holds an event of an unknown kind")?,
-        )
-    }
-}
-
-impl Codec for BackupCommand {
-    type Wire = wire::BackupCommand;
-
-    fn encode(&self) -> Self::Wire {
-        let command = Self::encode(self);
-        wire::BackupCommand { command }
-    }
-
-    fn decode(message: Self::Wire) -> Result<Self, String> {
-        Self::decode(message.command.ok_or("the command is not known")?)
-    }
-}
-
-impl Codec for Vec<Uuid> {
-    type Wire = Vec<Bytes>;
-
-    fn encode(&self) -> Self::Wire {
-        self.iter().map(Codec::encode).collect()
-    }
-
-    fn decode(ids: Self::Wire) -> Result<Self, String> {
-        ids.into_iter().map(Codec::decode).collect()
-    }
-}
-
-impl Codec for BTreeSet<TopicId> {
-    type Wire = Vec<Bytes>;
-
-    fn encode(&self) -> Self::Wire {
-        self.iter().map(Codec::encode).collect()
-    }
-
-    fn decode(ids: Self::Wire) -> Result<Self, String> {
-        ids.into_iter().map(Codec::decode).collect()
-    }
-}
-
-impl Codec for Vec<Range<u64>> {
-    type Wire = Vec<wire::LaterChunks>;
-
-    fn encode(&self) -> Self::Wire {
-        let encode = |offsets: &Range<u64>| wire::LaterChunks {
-            start_offset: offsets.start,
-            end_offset: offsets.end,
-        };
-        self.iter().map(encode).collect()
-    }
-
-    fn decode(all: Self::Wire) -> Result<Self, String> {
-        let decode = |one: wire::LaterChunks| one.start_offset..one.end_offset;
-        Ok(all.into_iter().map(decode).collect())
-    }
-}
-
-impl Codec for BTreeMap<TopicId, u64> {
-    type Wire = Vec<wire::PrunedTopic>;
-
-    fn encode(&self) -> Self::Wire {
-        let encode = |(topic, since): (&TopicId, &u64)| wire::PrunedTopic {
-            topic_id: Codec::encode(topic),
-            since: *since,
-        };
-        self.iter().map(encode).collect()
-    }
-
-    fn decode(all: Self::Wire) -> Result<Self, String> {
-        let decode = |one: wire::PrunedTopic| Ok((Codec::decode(one.topic_id)?, one.since));
-        all.into_iter().map(decode).collect()
-    }
-}
-
-impl Codec for BTreeMap<GroupId, Suspect> {
-    type Wire = Vec<wire::SuspectPartition>;
-
-    fn encode(&self) -> Self::Wire {
-        let encode = |(group, suspect): (&GroupId, &Suspect)| wire::SuspectPartition {
-            group_id: group.0,
-            since: suspect.since,
-            reports: suspect.reports,
-            reads: suspect.reads,
-        };
-        self.iter().map(encode).collect()
-    }
-
-    fn decode(all: Self::Wire) -> Result<Self, String> {
-        let decode = |one: wire::SuspectPartition| {
-            let suspect = Suspect {
-                since: one.since,
-                reports: one.reports,
-                reads: one.reads,
-            };
-            (GroupId(one.group_id), suspect)
-        };
-        Ok(all.into_iter().map(decode).collect())
-    }
-}
-
-impl Codec for BTreeMap<Uuid, u64> {
-    type Wire = Vec<wire::Inheritance>;
-
-    fn encode(&self) -> Self::Wire {
-        let encode = |(cluster, below): (&Uuid, &u64)| wire::Inheritance {
-            cluster_id: cluster.encode(),
-            owned_below: *below,
-        };
-        self.iter().map(encode).collect()
-    }
-
-    fn decode(all: Self::Wire) -> Result<Self, String> {
-        let decode = |one: wire::Inheritance| Ok((Uuid::decode(one.cluster_id)?, one.owned_below));
-        all.into_iter().map(decode).collect()
-    }
-}
-
-impl Codec for KeptPoint {
-    type Wire = Option<wire::KeptPoint>;
-
-    fn encode(&self) -> Self::Wire {
-        Some(wire::KeptPoint {
-            id: Some(self.id.into()),
-            time_ms: self.time_ms,
-            is_exact: self.is_exact,
-            ordinal: self.ordinal,
-            is_extra: self.is_extra,
-        })
-    }
-
-    fn decode(message: Self::Wire) -> Result<Self, String> {
-        let point = message.ok_or("a point is missing")?;
-        Ok(Self {
-            id: point.id.try_into()?,
-            time_ms: point.time_ms,
-            is_exact: point.is_exact,
-            ordinal: point.ordinal,
-            is_extra: point.is_extra,
-        })
-    }
+enumerations! {
+    HoldCause as wire::HoldCause { Upgrade, Recovery, NewClusterId, Restore, Trial }
+        else |_| Err("a hold has an unknown cause".to_owned());
 }
 
 impl From<PointId> for wire::PointId {
@@ -261,78 +126,26 @@ impl TryFrom<Option<wire::PointId>> for PointId {
     }
 }
 
-const CAUSES: [(HoldCause, wire::HoldCause); 5] = [
-    (HoldCause::Upgrade, wire::HoldCause::Upgrade),
-    (HoldCause::Recovery, wire::HoldCause::Recovery),
-    (HoldCause::NewClusterId, wire::HoldCause::NewClusterId),
-    (HoldCause::Restore, wire::HoldCause::Restore),
-    (HoldCause::Trial, wire::HoldCause::Trial),
-];
+/// A field adapter for the restores, which are stored as a list and indexed by their topics.
+mod restores {
+    use std::collections::BTreeMap;
 
-impl Codec for Hold {
-    type Wire = wire::Hold;
+    use highwater_proto::TopicId;
 
-    fn encode(&self) -> wire::Hold {
-        let cause = CAUSES.iter().find(|(cause, _)| *cause == self.cause);
-        wire::Hold {
-            cause: cause.map_or(0, |(_, cause)| (*cause).into()),
-            since: self.since,
-            points: self.points.iter().copied().collect(),
+    use super::{TopicRestore, Wire, wire};
+
+    pub(super) fn encode(restores: &BTreeMap<TopicId, TopicRestore>) -> Vec<wire::TopicRestore> {
+        restores.values().map(TopicRestore::encode).collect()
+    }
+
+    pub(super) fn decode(
+        messages: Vec<wire::TopicRestore>,
+    ) -> Result<BTreeMap<TopicId, TopicRestore>, String> {
+        let mut restores = BTreeMap::new();
+        for message in messages {
+            let restore = TopicRestore::decode(message)?;
+            restores.insert(restore.topic, restore);
         }
-    }
-
-    fn decode(hold: wire::Hold) -> Result<Self, String> {
-        let cause = CAUSES.iter().find(|(_, cause)| *cause == hold.cause());
-        Ok(Self {
-            cause: cause.ok_or("a hold has an unknown cause")?.0,
-            since: hold.since,
-            points: hold.points.into_iter().collect(),
-        })
-    }
-}
-
-impl Codec for Backup {
-    type Wire = Option<wire::BackupState>;
-
-    fn encode(&self) -> Self::Wire {
-        let tenure = |(first_number, tenure): (&u64, &u64)| wire::Tenure {
-            first_number: *first_number,
-            tenure: *tenure,
-        };
-        (*self != Self::default()).then(|| wire::BackupState {
-            begun: self.begun,
-            is_requested: self.is_requested,
-            tenures: self.tenures.iter().map(tenure).collect(),
-            kept: self.kept.iter().filter_map(Codec::encode).collect(),
-            inherited: self.inherited.encode(),
-            hold: self.hold.as_ref().map(Codec::encode),
-            restores: self.restores.values().map(Codec::encode).collect(),
-            damaged: self.damaged.iter().copied().collect(),
-            suspects: self.suspects.encode(),
-            pruned_topics: self.pruned_topics.encode(),
-            retention_holds: self.retention_holds.encode(),
-            prunings: self.prunings,
-        })
-    }
-
-    fn decode(message: Self::Wire) -> Result<Self, String> {
-        let state = message.unwrap_or_default();
-        let tenures = state.tenures.iter().map(|it| (it.first_number, it.tenure));
-        let kept = state.kept.into_iter().map(Some).map(Codec::decode);
-        let restores = state.restores.into_iter().map(TopicRestore::decode);
-        Ok(Self {
-            begun: state.begun,
-            is_requested: state.is_requested,
-            tenures: tenures.collect(),
-            kept: kept.collect::<Result<_, _>>()?,
-            inherited: Codec::decode(state.inherited)?,
-            hold: state.hold.map(Codec::decode).transpose()?,
-            restores: (restores.map(|it| it.map(|it| (it.topic, it)))).collect::<Result<_, _>>()?,
-            damaged: state.damaged.into_iter().collect(),
-            suspects: Codec::decode(state.suspects)?,
-            pruned_topics: Codec::decode(state.pruned_topics)?,
-            retention_holds: Codec::decode(state.retention_holds)?,
-            prunings: state.prunings,
-        })
+        Ok(restores)
     }
 }

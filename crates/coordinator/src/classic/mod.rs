@@ -24,7 +24,7 @@ mod join;
 pub(crate) mod rebalance;
 pub(crate) mod requests;
 pub(crate) mod view;
-pub(crate) mod wire;
+mod wire;
 
 pub use command::{Action, Answer, Assigned, Identity, Join, Joined, MemberId, Request, SyncGroup};
 pub use group::{Generation, Phase, Profile, Protocol};

@@ -95,7 +95,7 @@ mod tests {
             }))
         };
         let mut changes = Vec::from_iter((0..members).map(member));
-        changes.push(Change::TopicSet(topic, QueuedTopic { name, partitions }));
+        changes.push(QueuedTopic { name, partitions }.into_change(topic));
         let queue = Queue {
             generation: 1,
             action: Action::Open(Start::Latest),
@@ -135,10 +135,15 @@ mod tests {
 
     #[test]
     fn a_spread_member_keeps_its_bytes() {
+        use highwater_proto::internal::v1 as wire;
+        use highwater_proto::wire::Wire as _;
         use prost::Message as _;
 
         let member = Arc::clone(&group(1, 1, 1).members["0"]);
-        let event = crate::share::wire::encode_event(0, &Change::MemberSet(member));
+        let event = wire::ShareEvent {
+            at_ms: 0,
+            change: Change::MemberSet(member).encode(),
+        };
         assert_eq!(
             event.encode_to_vec(),
             b"\x1a\x0a\x0a\x010\x28\x01\x32\x01t\x38\x01"

@@ -104,8 +104,11 @@ impl<'a> ShareUpdate<'a> {
         if remembered.len() >= MAX_DELETED_TOPICS {
             self.record(Change::TopicRemoved(remembered[0]));
         }
-        let partitions = 0;
-        self.record(Change::TopicSet(id, QueuedTopic { name, partitions }));
+        self.record(Change::TopicSet {
+            id,
+            name,
+            partitions: 0,
+        });
     }
 
     /// The deleted topic whose name the topic `id` has now.
@@ -316,7 +319,7 @@ impl<'a> ShareUpdate<'a> {
                 partitions: topic.partition_count(),
             };
             if self.group().topics.get(&id) != Some(&seen) {
-                self.record(Change::TopicSet(id, seen));
+                self.record(seen.into_change(id));
             }
         }
         self.set_pending(actions, catalog);

@@ -40,6 +40,15 @@ pub(crate) struct QueuedTopic {
 }
 
 impl QueuedTopic {
+    /// The change that stores this topic under `id`.
+    pub(crate) fn into_change(self, id: TopicId) -> Change {
+        Change::TopicSet {
+            id,
+            name: self.name,
+            partitions: self.partitions,
+        }
+    }
+
     pub(crate) fn is_deleted(&self) -> bool {
         self.partitions == 0
     }
@@ -70,7 +79,11 @@ pub(crate) enum Change {
     /// Removes the member with this id.
     MemberRemoved(Arc<str>),
     /// Adds a topic or updates it.
-    TopicSet(TopicId, QueuedTopic),
+    TopicSet {
+        id: TopicId,
+        name: String,
+        partitions: u32,
+    },
     /// Forgets a topic with its queues.
     TopicRemoved(TopicId),
     /// Sets queues, and removes those with `None`.
@@ -177,7 +190,7 @@ impl ShareGroup {
         }];
         changes.extend(self.members.values().cloned().map(Change::MemberSet));
         let topics = self.topics.iter();
-        changes.extend(topics.map(|(id, topic)| Change::TopicSet(*id, topic.clone())));
+        changes.extend(topics.map(|(id, topic)| topic.clone().into_change(*id)));
         let queues = self.queues.iter().map(|(at, queue)| (*at, Some(*queue)));
         changes.push(Change::QueuesSet(queues.collect()));
         changes.extend(self.is_being_deleted.then_some(Change::DeletionBegun));
@@ -199,8 +212,16 @@ impl ShareGroup {
                 let removed = self.remove_member(id);
                 removed.ok_or_else(|| format!("there is no member {id}"))?;
             }
-            Change::TopicSet(id, topic) => {
-                self.topics.insert(*id, topic.clone());
+            Change::TopicSet {
+                id,
+                name,
+                partitions,
+            } => {
+                let topic = QueuedTopic {
+                    name: name.clone(),
+                    partitions: *partitions,
+                };
+                self.topics.insert(*id, topic);
             }
             Change::TopicRemoved(id) => {
                 for partition in Vec::from_iter(self.queues_of(*id).map(|(at, _)| *at)) {

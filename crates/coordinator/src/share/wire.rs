@@ -1,93 +1,51 @@
 //! Share groups and their changes as the protobuf messages of `share_groups.proto`.
 
-use std::sync::Arc;
-
-use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::queue::Control;
+use highwater_proto::wire::{Wire, records, variants};
 use highwater_storage::Term;
 use wire::share_event::Change as WireChange;
 
 use super::Confirmed;
-use super::group::{Change, Member, Queue, QueuedTopic, ShareGroup};
-use crate::wire::{decode_topic, encode_topic, partition};
+use super::group::{Change, Member, ShareGroup};
+use crate::wire::topic_id;
 
-pub(crate) fn encode_event(at_ms: i64, change: &Change) -> wire::ShareEvent {
-    let change = match change {
-        Change::Founded {
-            is_native,
-            generation,
-        } => WireChange::Founded(wire::ShareGroupFounded {
-            is_native: *is_native,
-            generation: *generation,
-        }),
-        Change::MemberSet(member) => WireChange::MemberSet(wire::ShareMember {
-            member_id: member.id.to_string(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
-            rack: member.rack.clone(),
-            session_timeout_ms: member.session_timeout_ms,
-            topic_names: member.topics.iter().cloned().collect(),
-            is_spread: member.is_spread,
-        }),
-        Change::MemberRemoved(id) => WireChange::MemberRemoved(id.to_string()),
-        Change::TopicSet(id, topic) => WireChange::TopicSet(wire::QueuedTopic {
-            topic_id: encode_topic(*id),
-            name: topic.name.clone(),
-            partitions: topic.partitions,
-        }),
-        Change::TopicRemoved(id) => WireChange::TopicRemoved(encode_topic(*id)),
-        Change::QueuesSet(queues) => WireChange::QueuesSet(wire::KeptQueues {
-            queues: queues.iter().map(encode_queue).collect(),
-        }),
-        Change::DeletionBegun => WireChange::DeletionBegun(true),
-    };
-    wire::ShareEvent {
-        at_ms,
-        change: Some(change),
+variants! {
+    Change as WireChange {
+        Founded { is_native, generation } as wire::ShareGroupFounded;
+        MemberSet(member);
+        MemberRemoved(id);
+        TopicSet { id: topic_id with topic_id, name, partitions } as wire::QueuedTopic;
+        TopicRemoved(id with topic_id);
+        QueuesSet(queues with queues) as wire::KeptQueues;
+        DeletionBegun(= true);
+    } else "a change of a share group is not known"
+}
+
+records! {
+    Member as wire::ShareMember {
+        id: member_id,
+        client_id,
+        client_host,
+        rack,
+        session_timeout_ms,
+        topics: topic_names,
+        is_spread
     }
 }
 
-pub(crate) fn decode_change(change: Option<WireChange>) -> Result<Change, String> {
-    Ok(
-        match change.ok_or("a change of a share group is not known")? {
-            WireChange::Founded(founded) => Change::Founded {
-                is_native: founded.is_native,
-                generation: founded.generation,
-            },
-            WireChange::MemberSet(member) => Change::MemberSet(Arc::new(Member {
-                id: member.member_id.into(),
-                client_id: member.client_id,
-                client_host: member.client_host,
-                rack: member.rack,
-                session_timeout_ms: member.session_timeout_ms,
-                topics: member.topic_names.into_iter().collect(),
-                is_spread: member.is_spread,
-            })),
-            WireChange::MemberRemoved(id) => Change::MemberRemoved(id.into()),
-            WireChange::TopicSet(topic) => {
-                let id = decode_topic(&topic.topic_id)?;
-                let (name, partitions) = (topic.name, topic.partitions);
-                Change::TopicSet(id, QueuedTopic { name, partitions })
-            }
-            WireChange::TopicRemoved(id) => Change::TopicRemoved(decode_topic(&id)?),
-            WireChange::QueuesSet(set) => {
-                let queues = set.queues.into_iter().map(decode_queue);
-                Change::QueuesSet(queues.collect::<Result<_, _>>()?)
-            }
-            WireChange::DeletionBegun(_) => Change::DeletionBegun,
-        },
-    )
-}
-
+/// Encodes a group for a snapshot, as the changes that build it.
 pub(crate) fn encode_group(group: &ShareGroup) -> Vec<wire::ShareEvent> {
-    Vec::from_iter(group.changes().iter().map(|it| encode_event(0, it)))
+    let encode = |change: &Change| wire::ShareEvent {
+        at_ms: 0,
+        change: change.encode(),
+    };
+    group.changes().iter().map(encode).collect()
 }
 
 pub(crate) fn decode_group(events: Vec<wire::ShareEvent>) -> Result<ShareGroup, String> {
     let mut group = ShareGroup::default();
     for event in events {
-        group.apply(&decode_change(event.change)?)?;
+        group.apply(&Change::decode(event.change)?)?;
     }
     Ok(group)
 }
@@ -106,35 +64,57 @@ impl From<wire::ConfirmedQueue> for Confirmed {
     }
 }
 
-fn encode_queue((at, queue): &(TopicIdPartition, Option<Queue>)) -> wire::KeptQueue {
-    let control = queue.map(|queue| Control {
-        group: Arc::default(),
-        generation: queue.generation,
-        is_native: false,
-        action: queue.action,
-    });
-    wire::KeptQueue {
-        topic_id: encode_topic(at.topic),
-        partition: at.index.0,
-        control: control.as_ref().map(wire::QueueControl::from),
-        log: queue.map_or(0, |queue| queue.log),
-        is_confirmed: queue.is_some_and(|queue| queue.is_confirmed),
-        confirmed: queue.and_then(|it| it.confirmed).map(Into::into),
-    }
-}
+/// A field adapter for the queues of a group. A message without a control removes the queue.
+mod queues {
+    use std::sync::Arc;
 
-fn decode_queue(kept: wire::KeptQueue) -> Result<(TopicIdPartition, Option<Queue>), String> {
-    let at = partition(&kept.topic_id, kept.partition)?;
-    if kept.control.is_none() {
-        return Ok((at, None));
+    use highwater_proto::TopicIdPartition;
+    use highwater_proto::queue::Control;
+
+    use super::{Wire, wire};
+    use crate::share::group::Queue;
+    use crate::wire::partition;
+
+    type Entry = (TopicIdPartition, Option<Queue>);
+
+    pub(super) fn encode(queues: &[Entry]) -> Vec<wire::KeptQueue> {
+        queues.iter().map(encode_entry).collect()
     }
-    let control = Control::decode(kept.control)?;
-    let queue = Queue {
-        generation: control.generation,
-        action: control.action,
-        log: kept.log,
-        is_confirmed: kept.is_confirmed,
-        confirmed: kept.confirmed.map(Into::into),
-    };
-    Ok((at, Some(queue)))
+
+    pub(super) fn decode(messages: Vec<wire::KeptQueue>) -> Result<Vec<Entry>, String> {
+        messages.into_iter().map(decode_entry).collect()
+    }
+
+    fn encode_entry((partition, queue): &Entry) -> wire::KeptQueue {
+        let control = queue.map(|queue| Control {
+            group: Arc::default(),
+            generation: queue.generation,
+            is_native: false,
+            action: queue.action,
+        });
+        wire::KeptQueue {
+            topic_id: partition.topic.encode(),
+            partition: partition.index.0,
+            control: control.encode(),
+            log: queue.map_or(0, |queue| queue.log),
+            is_confirmed: queue.is_some_and(|queue| queue.is_confirmed),
+            confirmed: queue.and_then(|queue| queue.confirmed).map(Into::into),
+        }
+    }
+
+    fn decode_entry(kept: wire::KeptQueue) -> Result<Entry, String> {
+        let partition = partition(&kept.topic_id, kept.partition)?;
+        if kept.control.is_none() {
+            return Ok((partition, None));
+        }
+        let control = Control::decode(kept.control)?;
+        let queue = Queue {
+            generation: control.generation,
+            action: control.action,
+            log: kept.log,
+            is_confirmed: kept.is_confirmed,
+            confirmed: kept.confirmed.map(Into::into),
+        };
+        Ok((partition, Some(queue)))
+    }
 }

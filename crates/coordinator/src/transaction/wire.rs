@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use highwater_proto::ProducerId;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::transaction::{Marker, Outcome, Producer, decode_partition};
-use highwater_proto::{ProducerId, Sequence};
+use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::wire::{Wire, or_default, records};
 use wire::coordinated_transaction::Phase as WirePhase;
 use wire::coordinator_event::Event as WireEvent;
 use wire::take_step_request::Step;
@@ -16,7 +17,28 @@ use super::{
 };
 use crate::command::{Commit, CommitItem};
 use crate::group::Epoch;
-use crate::wire::{decode_indexes, decode_offset, encode_indexes, encode_offset};
+use crate::wire::partition_set;
+
+records! {
+    Transaction as wire::CoordinatedTransaction {
+        producer,
+        previous,
+        writer,
+        is_native,
+        timeout_ms,
+        number,
+        phase,
+        participants with or_default,
+        awaited,
+        since_ms,
+        known_loss
+    }
+    Participants as wire::TransactionParticipants {
+        partitions with partition_set,
+        groups: group_ids
+    }
+    Remnant as wire::TransactionRemnant { producer, partition, number, is_announced }
+}
 
 const PHASES: [(Phase, WirePhase); 7] = [
     (Phase::Empty, WirePhase::Empty),
@@ -27,6 +49,18 @@ const PHASES: [(Phase, WirePhase); 7] = [
     (Phase::Complete(Outcome::Commit), WirePhase::CompleteCommit),
     (Phase::Complete(Outcome::Abort), WirePhase::CompleteAbort),
 ];
+
+impl Wire<i32> for Phase {
+    fn encode(&self) -> i32 {
+        let row = PHASES.iter().find(|(phase, _)| phase == self);
+        row.expect("the table lists every phase").1.into()
+    }
+
+    fn decode(number: i32) -> Result<Self, String> {
+        let row = PHASES.iter().find(|(_, phase)| *phase as i32 == number);
+        Ok(row.ok_or("a transaction is in an unknown phase")?.0)
+    }
+}
 
 /// The step by which participants enlist in a transaction, or verify that they are enlisted.
 pub fn enlist_step(
@@ -40,7 +74,7 @@ pub fn enlist_step(
         name: owner.name().to_string(),
         member: encode_member(owner),
         producer: Some(producer.into()),
-        participants: Some(encode_participants(participants)),
+        participants: Some(participants.encode()),
         verify_only: protocol == Protocol::V1,
         principal,
     })
@@ -62,14 +96,8 @@ pub fn stage_offsets_step(producer_id: ProducerId, number: u64, commit: Commit) 
 
 /// The step that asks about remnants.
 pub fn trace_step(remnants: &[Remnant]) -> Step {
-    let remnants = remnants.iter().map(|remnant| wire::TransactionRemnant {
-        producer: Some(remnant.producer.into()),
-        partition: remnant.partition.map(Into::into),
-        number: remnant.number,
-        is_announced: remnant.is_announced,
-    });
     Step::Trace(wire::TraceStep {
-        remnants: remnants.collect(),
+        remnants: remnants.iter().map(Remnant::encode).collect(),
     })
 }
 
@@ -103,7 +131,7 @@ pub fn encode_unfinished(owner: &Owner, transaction: &Transaction) -> wire::Unfi
     wire::UnfinishedTransaction {
         name: owner.name().to_string(),
         member: encode_member(owner),
-        transaction: Some(encode_transaction(transaction)),
+        transaction: Some(transaction.encode()),
     }
 }
 
@@ -112,32 +140,28 @@ pub fn encode_unfinished(owner: &Owner, transaction: &Transaction) -> wire::Unfi
 /// # Errors
 /// What is wrong with it.
 pub fn decode_unfinished(one: wire::UnfinishedTransaction) -> Result<(Owner, Transaction), String> {
-    let transaction = decode_transaction(one.transaction.unwrap_or_default())?;
+    let transaction = or_default::decode(one.transaction)?;
     Ok((decode_owner(&one.name, one.member), transaction))
-}
-
-fn decode_remnant(remnant: wire::TransactionRemnant) -> Result<Remnant, String> {
-    let partition = remnant.partition.map(Some).map(decode_partition);
-    Ok(Remnant {
-        producer: Producer::decode(remnant.producer)?,
-        partition: partition.transpose()?,
-        number: remnant.number,
-        is_announced: remnant.is_announced,
-    })
 }
 
 /// Decodes a step into a command, for a broker that knows of these losses.
 ///
 /// # Errors
 /// What is wrong with the step.
-pub fn decode_step(step: Step, losses: impl FnOnce() -> Arc<Losses>) -> Result<Command, String> {
+pub fn decode_step(step: Step, losses: impl Fn() -> Arc<Losses>) -> Result<Command, String> {
+    // The body is not generic, so that it is compiled here and not in the caller's crate.
+    command_of(step, &losses)
+}
+
+fn command_of(step: Step, losses: &dyn Fn() -> Arc<Losses>) -> Result<Command, String> {
     Ok(match step {
         Step::Enlist(step) => {
             let producer = Producer::decode(step.producer)?;
-            let participants = decode_participants(step.participants)?;
-            let action = match step.verify_only {
-                true => Action::Verify(producer, participants),
-                false => Action::Enlist(producer, participants, losses()),
+            let participants = or_default::decode(step.participants)?;
+            let action = if step.verify_only {
+                Action::Verify(producer, participants)
+            } else {
+                Action::Enlist(producer, participants, losses())
             };
             Command::Act(decode_owner(&step.name, step.member), action)
         }
@@ -158,24 +182,8 @@ pub fn decode_step(step: Step, losses: impl FnOnce() -> Arc<Losses>) -> Result<C
         Step::EndInGroup(step) => {
             Command::EndInGroup(step.group_id.into(), Marker::decode(step.marker)?)
         }
-        Step::Claim(step) => {
-            let decode = |open: wire::OpenInPartition| {
-                Ok((
-                    Producer::decode(open.producer)?,
-                    decode_partition(open.partition)?,
-                ))
-            };
-            Command::Claim(
-                step.open
-                    .into_iter()
-                    .map(decode)
-                    .collect::<Result<_, String>>()?,
-            )
-        }
-        Step::Trace(step) => {
-            let remnants = step.remnants.into_iter().map(decode_remnant);
-            Command::Trace(remnants.collect::<Result<_, String>>()?)
-        }
+        Step::Claim(step) => Command::Claim(Wire::decode(step.open)?),
+        Step::Trace(step) => Command::Trace(Wire::decode(step.remnants)?),
         Step::ListUnfinished(_) => Command::ListUnfinished,
         Step::EndInPartition(_) | Step::Probe(_) => {
             return Err("the step is no command of a coordinator".to_owned());
@@ -187,7 +195,7 @@ pub(crate) fn encode_change(change: &Change) -> WireEvent {
     match change {
         Change::Set(owner, transaction) => WireEvent::TransactionSet(wire::TransactionSet {
             member: encode_member(owner),
-            transaction: transaction.as_deref().map(encode_transaction),
+            transaction: transaction.encode(),
         }),
         Change::Staged(id, staged) => WireEvent::OffsetsStaged(encode_staged(*id, staged)),
         &Change::StagingEnded(marker, at_ms) => WireEvent::StagingEnded(wire::StagingEnded {
@@ -200,10 +208,10 @@ pub(crate) fn encode_change(change: &Change) -> WireEvent {
 
 pub(crate) fn decode_change(name: &str, event: WireEvent) -> Result<Change, String> {
     Ok(match event {
-        WireEvent::TransactionSet(set) => {
-            let transaction = set.transaction.map(decode_transaction).transpose()?;
-            Change::Set(decode_owner(name, set.member), transaction.map(Arc::new))
-        }
+        WireEvent::TransactionSet(set) => Change::Set(
+            decode_owner(name, set.member),
+            Wire::decode(set.transaction)?,
+        ),
         WireEvent::OffsetsStaged(staged) => {
             let (id, staged) = decode_staged(staged)?;
             Change::Staged(id, staged)
@@ -237,90 +245,19 @@ fn decode_owner(name: &str, member: Option<wire::OwningMember>) -> Owner {
     }
 }
 
-fn encode_transaction(transaction: &Transaction) -> wire::CoordinatedTransaction {
-    let phase = PHASES
-        .into_iter()
-        .find(|(phase, _)| *phase == transaction.phase);
-    let awaited = transaction
-        .awaited
-        .iter()
-        .map(|(partition, next)| wire::AwaitedBatch {
-            partition: Some((*partition).into()),
-            next_sequence: next.0,
-        });
-    wire::CoordinatedTransaction {
-        producer: Some(transaction.producer.into()),
-        previous: transaction.previous.map(Into::into),
-        writer: Some(transaction.writer.into()),
-        is_native: transaction.is_native,
-        timeout_ms: transaction.timeout_ms,
-        number: transaction.number,
-        phase: phase.expect("the table lists every phase").1.into(),
-        participants: Some(encode_participants(&transaction.participants)),
-        awaited: awaited.collect(),
-        since_ms: transaction.since_ms,
-        known_loss: transaction.known_loss,
-    }
-}
-
-fn decode_transaction(wire: wire::CoordinatedTransaction) -> Result<Transaction, String> {
-    let phase = PHASES.into_iter().find(|(_, phase)| *phase == wire.phase());
-    let awaited = wire.awaited.into_iter();
-    let awaited = awaited.map(|batch| {
-        Ok((
-            decode_partition(batch.partition)?,
-            Sequence(batch.next_sequence),
-        ))
-    });
-    Ok(Transaction {
-        producer: Producer::decode(wire.producer)?,
-        previous: wire.previous.map(Some).map(Producer::decode).transpose()?,
-        writer: Producer::decode(wire.writer)?,
-        is_native: wire.is_native,
-        timeout_ms: wire.timeout_ms,
-        number: wire.number,
-        phase: phase.ok_or("a transaction is in an unknown phase")?.0,
-        participants: decode_participants(wire.participants)?,
-        awaited: awaited.collect::<Result<_, String>>()?,
-        since_ms: wire.since_ms,
-        known_loss: wire.known_loss,
-    })
-}
-
-fn encode_participants(participants: &Participants) -> wire::TransactionParticipants {
-    wire::TransactionParticipants {
-        partitions: encode_indexes(participants.partitions.iter()),
-        group_ids: participants
-            .groups
-            .iter()
-            .map(ToString::to_string)
-            .collect(),
-    }
-}
-
-fn decode_participants(
-    wire: Option<wire::TransactionParticipants>,
-) -> Result<Participants, String> {
-    let wire = wire.unwrap_or_default();
-    Ok(Participants {
-        partitions: decode_indexes(wire.partitions)?.into_iter().collect(),
-        groups: wire.group_ids.into_iter().map(Arc::from).collect(),
-    })
-}
-
 fn encode_staged(id: ProducerId, staged: &Staged) -> wire::StagedOffsets {
     wire::StagedOffsets {
         producer_id: id.0,
         number: staged.number,
         at_ms: staged.at_ms,
-        offsets: staged.offsets.values().map(encode_offset).collect(),
+        offsets: staged.offsets.values().map(CommitItem::encode).collect(),
     }
 }
 
 fn decode_staged(wire: wire::StagedOffsets) -> Result<(ProducerId, Staged), String> {
-    let offsets: Result<Vec<CommitItem>, _> = wire.offsets.into_iter().map(decode_offset).collect();
+    let offsets: Vec<CommitItem> = Wire::decode(wire.offsets)?;
     Ok((
         ProducerId(wire.producer_id),
-        Staged::new(wire.number, wire.at_ms, offsets?),
+        Staged::new(wire.number, wire.at_ms, offsets),
     ))
 }

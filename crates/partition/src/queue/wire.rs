@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use highwater_proto::internal::v1::{self as wire, partition_event, queue_run};
 use highwater_proto::queue::Control;
+use highwater_proto::wire::{Pair, Wire, newtype, omit_default, or_default, records};
 use highwater_proto::{PartitionIndex, ProducerId, Sequence, TopicId, TopicIdPartition};
 use highwater_storage::Offset;
 
@@ -17,6 +17,23 @@ use super::run::{Holder, Key, Lock, RecordState, Status, count};
 use super::settle::MAX_MESSAGE_BYTES;
 use super::{Dropped, Event, Queues};
 
+records! {
+    Step as wire::QueueStep {
+        group,
+        version,
+        next: next_offset with newtype,
+        forgets_keys,
+        changes: runs with runs,
+        dead_letters with dead_letters,
+        deferred,
+        totals with omit_default,
+        courier
+    }
+    Totals as wire::QueueTotals { accepted, rejected, exhausted, lost }
+    Cause as wire::DeadLetterCause { deliveries, reason, timestamp_ms }
+    Dropped as wire::DroppedQueue { generation, at_ms: timestamp_ms; ignoring group }
+}
+
 impl Event {
     pub(crate) fn encode(&self) -> partition_event::Event {
         match self {
@@ -26,21 +43,7 @@ impl Event {
                     timestamp_ms: *at_ms,
                 })
             }
-            Self::Stepped(step) => partition_event::Event::QueueStep(wire::QueueStep {
-                group: step.group.to_string(),
-                version: step.version,
-                next_offset: step.next.0,
-                runs: (step.changes.iter())
-                    .map(|(offsets, state)| encode_run(offsets, state.as_ref()))
-                    .collect(),
-                totals: (step.totals != Totals::default()).then(|| step.totals.into()),
-                courier: step.courier.as_deref().map(encode_courier),
-                forgets_keys: step.forgets_keys,
-                dead_letters: (step.dead_letters.iter())
-                    .map(|(offsets, cause)| encode_dead_letters(offsets, cause.as_ref()))
-                    .collect(),
-                deferred: step.deferred.iter().copied().map(encode_block).collect(),
-            }),
+            Self::Stepped(step) => partition_event::Event::QueueStep(step.encode()),
         }
     }
 
@@ -52,29 +55,15 @@ impl Event {
     }
 
     pub(crate) fn of_step(step: wire::QueueStep) -> Result<Self, String> {
-        Ok(Self::Stepped(Step {
-            group: step.group.into(),
-            version: step.version,
-            next: Offset(step.next_offset),
-            forgets_keys: step.forgets_keys,
-            changes: (step.runs.into_iter().map(decode_run)).collect::<Result<_, _>>()?,
-            dead_letters: (step.dead_letters.into_iter().map(decode_dead_letters))
-                .collect::<Result<_, _>>()?,
-            deferred: (step.deferred.into_iter().map(decode_block)).collect::<Result<_, _>>()?,
-            totals: step.totals.unwrap_or_default().into(),
-            courier: step.courier.map(decode_courier).transpose()?,
-        }))
+        Step::decode(step).map(Self::Stepped)
     }
 }
 
 impl Queues {
     /// `None` if the partition has never had a queue.
     pub(crate) fn encode(&self) -> Option<wire::PartitionQueues> {
-        let dropped = |(group, it): (&Arc<str>, &Dropped)| wire::DroppedQueue {
-            group: group.to_string(),
-            generation: it.generation,
-            timestamp_ms: it.at_ms,
-        };
+        let dropped =
+            |(group, dropped): (&Arc<str>, &Dropped)| Pair::join(group.encode(), dropped.encode());
         let mark = |(offset, bytes): &(Offset, u64)| wire::EventMark {
             offset: offset.0,
             bytes: *bytes,
@@ -92,7 +81,9 @@ impl Queues {
             return Ok(Self::default());
         };
         let marks = stored.event_marks.iter();
-        let marks = Vec::from_iter(marks.map(|mark| (Offset(mark.offset), mark.bytes)));
+        let marks: Vec<_> = marks
+            .map(|mark| (Offset(mark.offset), mark.bytes))
+            .collect();
         let total = stored.event_bytes;
         if !marks.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1)
             || marks.last().map_or(0, |(_, bytes)| *bytes) > total
@@ -100,14 +91,11 @@ impl Queues {
         {
             return Err("the bytes of its queues' events do not rise".to_owned());
         }
-        let dropped = |it: wire::DroppedQueue| {
-            let (generation, at_ms) = (it.generation, it.timestamp_ms);
-            (it.group.into(), Dropped { generation, at_ms })
-        };
+        let dropped: Vec<(Arc<str>, Dropped)> = Wire::decode(stored.dropped)?;
         let marks = Arc::new(marks);
         Ok(Self {
             by_group: (stored.queues.into_iter().map(decode_queue)).collect::<Result<_, _>>()?,
-            dropped: stored.dropped.into_iter().map(dropped).collect(),
+            dropped: dropped.into_iter().collect(),
             event_bytes: EventBytes { total, marks },
         })
     }
@@ -122,13 +110,13 @@ fn encode_queue((group, queue): (&Arc<str>, &Queue)) -> wire::StoredQueue {
         version: queue.version,
         next_offset: queue.next.0,
         runs: (runs.map(|run| encode_run(&run.offsets, Some(&run.state)))).collect(),
-        totals: Some(queue.totals.into()),
-        courier: queue.courier.as_deref().map(encode_courier),
+        totals: Some(queue.totals.encode()),
+        courier: queue.courier.encode(),
         dead_letters: (queue.dead_letters.iter())
             .map(|run| encode_dead_letters(&run.offsets, Some(&run.cause)))
             .collect(),
         initial_offset: queue.initial.0,
-        deferred: queue.deferred.iter().map(encode_block).collect(),
+        deferred: queue.deferred.iter().map(|block| block.encode()).collect(),
     }
 }
 
@@ -157,15 +145,15 @@ fn decode_queue(stored: wire::StoredQueue) -> Result<(Arc<str>, Queue), String> 
         queue.dead_letters.insert(offsets, &cause);
     }
     for block in stored.deferred {
-        let block = decode_block(block)?;
+        let block = Block::decode(block)?;
         if block.end() > next {
             return Err(misplaced("delayed records"));
         }
         queue.deferred.set(block);
     }
     queue.initial = Offset(stored.initial_offset);
-    queue.totals = stored.totals.unwrap_or_default().into();
-    queue.courier = stored.courier.map(decode_courier).transpose()?;
+    queue.totals = or_default::decode(stored.totals)?;
+    queue.courier = Wire::decode(stored.courier)?;
     Ok((stored.group.into(), queue))
 }
 
@@ -238,11 +226,7 @@ fn encode_dead_letters(offsets: &Range<Offset>, cause: Option<&Cause>) -> wire::
     wire::DeadLetterRun {
         offset: offsets.start.0,
         length: count(offsets),
-        cause: cause.map(|cause| wire::DeadLetterCause {
-            deliveries: cause.deliveries,
-            reason: cause.reason.to_string(),
-            timestamp_ms: cause.timestamp_ms,
-        }),
+        cause: cause.map(Cause::encode),
     }
 }
 
@@ -256,77 +240,87 @@ fn decode_dead_letters(run: wire::DeadLetterRun) -> Result<(Range<Offset>, Optio
     if reason_bytes > MAX_MESSAGE_BYTES {
         return Err(format!("a dead letter's reason has {reason_bytes} bytes"));
     }
-    let cause = run.cause.map(|cause| Cause {
-        deliveries: cause.deliveries,
-        reason: cause.reason.into(),
-        timestamp_ms: cause.timestamp_ms,
-    });
+    let cause = Wire::decode(run.cause)?;
     Ok((Offset(run.offset)..Offset(end), cause))
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "the bits are cut in two")]
-fn encode_block(block: Block) -> wire::DeferredBlock {
-    wire::DeferredBlock {
-        offset: block.start.0,
-        low_bits: block.bits as u64,
-        high_bits: (block.bits >> u64::BITS) as u64,
-        due_ms: block.due_ms,
-    }
-}
-
-fn decode_block(block: wire::DeferredBlock) -> Result<Block, String> {
-    let offset = block.offset;
-    if !offset.is_multiple_of(BLOCK_OFFSETS) || offset.checked_add(BLOCK_OFFSETS).is_none() {
-        return Err(format!("a block of delayed records begins at {offset}"));
-    }
-    Ok(Block {
-        start: Offset(offset),
-        bits: u128::from(block.high_bits) << u64::BITS | u128::from(block.low_bits),
-        due_ms: block.due_ms,
-    })
-}
-
-fn encode_courier(courier: &Courier) -> wire::QueueCourier {
-    wire::QueueCourier {
-        producer_id: courier.producer.0,
-        topic_id: Bytes::copy_from_slice(courier.target.topic.as_bytes()),
-        partition: courier.target.index.0,
-        sequence: courier.sequence.0,
-        offsets: courier.offsets.iter().map(|offset| offset.0).collect(),
-    }
-}
-
-fn decode_courier(courier: wire::QueueCourier) -> Result<Arc<Courier>, String> {
-    let topic = TopicId::from_slice(&courier.topic_id);
-    Ok(Arc::new(Courier {
-        producer: ProducerId(courier.producer_id),
-        target: TopicIdPartition {
-            topic: topic.ok_or("the id of a dead-letter topic does not have 16 bytes")?,
-            index: PartitionIndex(courier.partition),
-        },
-        sequence: Sequence(courier.sequence),
-        offsets: courier.offsets.into_iter().map(Offset).collect(),
-    }))
-}
-
-impl From<Totals> for wire::QueueTotals {
-    fn from(totals: Totals) -> Self {
-        Self {
-            accepted: totals.accepted,
-            rejected: totals.rejected,
-            exhausted: totals.exhausted,
-            lost: totals.lost,
+impl Wire<wire::DeferredBlock> for Block {
+    #[expect(clippy::cast_possible_truncation, reason = "the bits are cut in two")]
+    fn encode(&self) -> wire::DeferredBlock {
+        wire::DeferredBlock {
+            offset: self.start.0,
+            low_bits: self.bits as u64,
+            high_bits: (self.bits >> u64::BITS) as u64,
+            due_ms: self.due_ms,
         }
     }
+
+    fn decode(block: wire::DeferredBlock) -> Result<Self, String> {
+        let offset = block.offset;
+        if !offset.is_multiple_of(BLOCK_OFFSETS) || offset.checked_add(BLOCK_OFFSETS).is_none() {
+            return Err(format!("a block of delayed records begins at {offset}"));
+        }
+        Ok(Self {
+            start: Offset(offset),
+            bits: u128::from(block.high_bits) << u64::BITS | u128::from(block.low_bits),
+            due_ms: block.due_ms,
+        })
+    }
 }
 
-impl From<wire::QueueTotals> for Totals {
-    fn from(totals: wire::QueueTotals) -> Self {
-        Self {
-            accepted: totals.accepted,
-            rejected: totals.rejected,
-            exhausted: totals.exhausted,
-            lost: totals.lost,
+impl Wire<wire::QueueCourier> for Courier {
+    fn encode(&self) -> wire::QueueCourier {
+        wire::QueueCourier {
+            producer_id: self.producer.0,
+            topic_id: self.target.topic.encode(),
+            partition: self.target.index.0,
+            sequence: self.sequence.0,
+            offsets: self.offsets.iter().map(|offset| offset.0).collect(),
         }
+    }
+
+    fn decode(courier: wire::QueueCourier) -> Result<Self, String> {
+        let topic = TopicId::from_slice(&courier.topic_id);
+        Ok(Self {
+            producer: ProducerId(courier.producer_id),
+            target: TopicIdPartition {
+                topic: topic.ok_or("the id of a dead-letter topic does not have 16 bytes")?,
+                index: PartitionIndex(courier.partition),
+            },
+            sequence: Sequence(courier.sequence),
+            offsets: courier.offsets.into_iter().map(Offset).collect(),
+        })
+    }
+}
+
+/// A field adapter for the new states of records. `None` means that they are done.
+mod runs {
+    use super::{Offset, Range, RecordState, decode_run, encode_run, wire};
+
+    type Run = (Range<Offset>, Option<RecordState>);
+
+    pub(super) fn encode(runs: &[Run]) -> Vec<wire::QueueRun> {
+        let encode = |(offsets, state): &Run| encode_run(offsets, state.as_ref());
+        runs.iter().map(encode).collect()
+    }
+
+    pub(super) fn decode(runs: Vec<wire::QueueRun>) -> Result<Vec<Run>, String> {
+        runs.into_iter().map(decode_run).collect()
+    }
+}
+
+/// A field adapter for the changes of dead letters. `None` means that they are removed.
+mod dead_letters {
+    use super::{Cause, Offset, Range, decode_dead_letters, encode_dead_letters, wire};
+
+    type Run = (Range<Offset>, Option<Cause>);
+
+    pub(super) fn encode(runs: &[Run]) -> Vec<wire::DeadLetterRun> {
+        let encode = |(offsets, cause): &Run| encode_dead_letters(offsets, cause.as_ref());
+        runs.iter().map(encode).collect()
+    }
+
+    pub(super) fn decode(runs: Vec<wire::DeadLetterRun>) -> Result<Vec<Run>, String> {
+        runs.into_iter().map(decode_dead_letters).collect()
     }
 }

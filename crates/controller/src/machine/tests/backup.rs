@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use highwater_access::Actor;
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::Wire as _;
 
 use super::*;
 use crate::backup::{
     Backup, BackupCommand, BackupEvent, Damage, HoldCause, KeptPoint, PointId, RestoreCluster,
     Suspect, TopicRestore,
 };
-use crate::codec::Codec;
 
 const TENURE: u64 = 7;
 
@@ -297,10 +298,12 @@ fn the_events_of_level_10_have_these_bytes() {
             "4a150a01011210ID",
         ),
     ] {
-        let message = Codec::encode(&event);
+        let message = wire::BackupEvent {
+            event: event.encode(),
+        };
         assert_eq!(hex(&message), expected.replace("ID", &"aa".repeat(16)));
         assert_eq!(event.feature_level(), 10);
-        assert_eq!(Codec::decode(message), Ok(event));
+        assert_eq!(BackupEvent::decode(message.event), Ok(event));
     }
 }
 
@@ -322,6 +325,6 @@ fn the_state_of_level_10_has_these_bytes() {
     };
     let expected =
         "4201014a08080210031804200152140a10ID10055a10ID6006".replace("ID", &"aa".repeat(16));
-    assert_eq!(hex(&state.encode().unwrap()), expected);
+    assert_eq!(hex(&state.encode()), expected);
     assert_eq!(Backup::decode(state.encode()), Ok(state));
 }
