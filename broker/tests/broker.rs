@@ -5,3 +5,4 @@ mod cluster;
 mod config;
 mod grpc;
 mod kafka;
+mod threads;

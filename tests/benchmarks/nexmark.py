@@ -19,14 +19,14 @@ TIMEOUT_S = 600
 
 
 def example(broker: Highwater, folder: Path, argument: str, **settings: object) -> str:
-    """Runs streams/examples/nexmark with its state in `folder`, and returns its output."""
+    """Runs tests/benchmarks/src/bin/nexmark with its state in `folder`, and returns its output."""
     variables = [f"NEXMARK_{name.upper()}={value}" for name, value in settings.items()]
     variables += [
         f"HIGHWATER_BROKERS={broker.grpc}",
         f"XDG_CACHE_HOME={folder}",
         f"TMPDIR={folder}",
     ]
-    return run("env", *variables, binary("examples/nexmark"), argument, timeout_s=TIMEOUT_S)
+    return run("env", *variables, binary("nexmark"), argument, timeout_s=TIMEOUT_S)
 
 
 def java(engine: str) -> list[str]:

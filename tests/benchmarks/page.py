@@ -21,7 +21,7 @@ ROOT = INSTALLED.parents[1]
 PAGE = "docs/reference/benchmarks.md"
 RESULTS = ROOT / "target/benchmarks/page.json"
 COMMAND = "tests/benchmarks/run page"
-PROGRAMS = ("highwater", "highwater-broker", "examples/nexmark", "examples/group_figures")
+PROGRAMS = ("highwater", "highwater-broker", "nexmark", "group_figures")
 # A block's name is that of its section, alone or before a hyphen.
 BLOCK = re.compile(r"(<!-- measured: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
 

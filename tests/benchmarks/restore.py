@@ -53,7 +53,7 @@ def compare(ours: Highwater, kafka: str, pairs: int, keys: int = 1_000_000) -> N
     fill(kafka, keys)
     crate, java, withheld = [], [], Withheld()
     for _ in range(pairs):
-        crate.extend(rates(run(binary("examples/restore_figures"), ours.grpc, TOPIC)))
+        crate.extend(rates(run(binary("restore_figures"), ours.grpc, TOPIC)))
         java.append(rates(with_java(kafka, 3)))
     for name, read in (("first", 0), ("third", -1)):
         theirs = [rounds[read] for rounds in java]

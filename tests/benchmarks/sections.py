@@ -104,8 +104,8 @@ def everyday_loads(plan: Plan) -> Blocks:
 
 
 def idle_groups(plan: Plan) -> Blocks:
-    program, groups = binary("examples/group_figures"), plan.at_most(IDLE_GROUPS)
-    assert program.exists(), f"{program} is missing: cargo build --release --example group_figures"
+    program, groups = binary("group_figures"), plan.at_most(IDLE_GROUPS)
+    assert program.exists(), f"{program} is missing: build the package highwater-benchmarks"
     with dev(binary("highwater")) as broker:
         count = f"GROUP_FIGURES_GROUPS={groups}"
         output = run("env", count, program, "idle", broker.address, broker.pid, timeout_s=900)
@@ -181,8 +181,8 @@ def transaction_rates(plan: Plan) -> Blocks:
 
 
 def stream_processing(plan: Plan) -> Blocks:
-    program = binary("examples/nexmark")
-    assert program.exists(), f"{program} is missing: cargo build --release --example nexmark"
+    program = binary("nexmark")
+    assert program.exists(), f"{program} is missing: build the package highwater-benchmarks"
     pairs, events = plan.scaled(1), plan.at_most(10_000_000)
     with scratch() as folder:
         figures = list(nexmark.compare(folder, "streams", pairs, events, ["q0"]))

@@ -20,12 +20,9 @@ pub mod group_diary;
 pub mod history;
 pub mod ordeal;
 pub mod page_cache;
-mod skip;
 pub mod stamp;
 pub mod topic_model;
 pub mod workload;
-
-pub use skip::skip;
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/build/transactions.md")]

@@ -8,5 +8,6 @@ mod examples;
 mod faults;
 mod groups;
 mod queues;
+mod released;
 mod schemas;
 mod security;

@@ -34,3 +34,6 @@ pub use root::{Root, clusters, points_of};
 pub use seed::{Seed, Sown};
 pub use verify::{Lost, Position, Scope, Verified, damage_of, verify};
 pub use writer::{Capture, Captured, Writer};
+
+#[cfg(test)]
+mod tests;

@@ -65,3 +65,6 @@ pub use encode::EncodeError;
 pub use error_code::ErrorCode;
 pub use header::{RequestHeader, frame_size};
 pub use record_batches::RecordBatches;
+
+#[cfg(test)]
+mod golden_bytes;

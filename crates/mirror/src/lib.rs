@@ -60,3 +60,6 @@ pub use mirror::{Mirror, Trust};
 pub use options::{Groups, Options};
 pub use status::{Event, TopicStatus};
 pub use topic::is_internal_topic;
+
+#[cfg(test)]
+mod tests;

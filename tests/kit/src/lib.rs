@@ -14,11 +14,13 @@ mod http;
 pub mod network;
 pub mod process;
 mod reserved_port;
+mod skip;
 mod socket_owner;
 mod wait;
 
 pub use http::http_get;
 pub use reserved_port::ReservedPort;
+pub use skip::{example_or_skip, skip};
 pub use wait::{PATIENCE, eventually, in_time, until, wait_for, wait_on, wait_until};
 
 /// The number in a variable of the environment, such as the rounds of a test's long form.

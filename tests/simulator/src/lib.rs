@@ -161,3 +161,7 @@ pub fn run_all(
         }
     });
 }
+
+// The seeds are unit tests, so that `cargo test` compiles and optimises this crate only once.
+#[cfg(test)]
+mod tests;

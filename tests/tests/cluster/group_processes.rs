@@ -96,7 +96,8 @@ impl Play {
     fn join(&mut self) -> u32 {
         let number = self.next;
         self.next += 1;
-        let child = Command::new(env!("CARGO_BIN_EXE_group-member"))
+        let child = Command::new(env!("CARGO_BIN_EXE_test-client"))
+            .arg("group-member")
             .args([&number.to_string(), &addresses(&self.scene), GROUP, TOPIC])
             .arg(SESSION.as_millis().to_string())
             .arg(self.diary_path())

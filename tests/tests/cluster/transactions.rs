@@ -23,7 +23,7 @@ use crate::cluster::scene::{BROKERS, Scene, rounds};
 const WORKERS: u32 = 3;
 const PARTITIONS: u32 = 4;
 
-/// A cluster, and workers that run one job of `transaction-worker`.
+/// A cluster, and workers that run one job of `test-client transactions`.
 struct Workers {
     processes: BTreeMap<u32, Member>,
     job: &'static str,
@@ -63,7 +63,8 @@ impl Workers {
     fn restart(&mut self, number: u32) {
         self.assert_running();
         self.processes.remove(&number);
-        let child = Command::new(env!("CARGO_BIN_EXE_transaction-worker"))
+        let child = Command::new(env!("CARGO_BIN_EXE_test-client"))
+            .arg("transactions")
             .args([self.job, &number.to_string(), &addresses(&self.scene)])
             .stdout(File::options().append(true).open(&self.log).unwrap())
             .spawn();

@@ -59,7 +59,7 @@ impl Language {
                 _folder: folder,
             }),
             Err(Skipped(why)) => {
-                highwater_tests::skip(&format!("examples/{}: {why}", self.name));
+                highwater_kit::skip(&format!("examples/{}: {why}", self.name));
                 None
             }
         }

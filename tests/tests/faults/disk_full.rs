@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use highwater_kit::process::Setup;
+use highwater_kit::skip;
 use highwater_proto::Reason;
 use highwater_tests::checker::Circumstances;
 use highwater_tests::checker::FinalLog;
 use highwater_tests::history::SendOutcome;
-use highwater_tests::skip;
 use highwater_tests::workload::{Load, Sizes, WriterKind, read_all};
 
 use crate::faults::scene::{Scene, setup};

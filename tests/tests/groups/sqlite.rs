@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use highwater_broker::Broker;
 use highwater_client::{Client, NewTopic, Record};
-use highwater_kit::until;
+use highwater_kit::{example_or_skip, until};
 use rusqlite::Connection;
 
 /// Payments that are sent before each kill.
@@ -25,6 +25,9 @@ impl Drop for Worker {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_sqlite_worker_is_exact_over_ten_kills() {
+    let Some(program) = example_or_skip("sqlite") else {
+        return;
+    };
     let kills = std::env::var("HIGHWATER_SQLITE_KILLS").map_or(10, |text| text.parse().unwrap());
     let broker = Broker::builder().in_memory().start().await.unwrap();
     let client = Client::connect(broker.address()).await.unwrap();
@@ -41,7 +44,7 @@ async fn the_sqlite_worker_is_exact_over_ten_kills() {
         sum.unwrap_or(0_i64)
     };
     let start = |number: usize| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_sqlite-worker"));
+        let mut command = Command::new(&program);
         command.arg(&path).arg(format!("worker-{number}"));
         Worker(command.arg(broker.address()).spawn().unwrap())
     };

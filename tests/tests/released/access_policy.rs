@@ -7,7 +7,7 @@
 use highwater_client::access::{QuotaKind, RuleFilter};
 use highwater_client::{Admin, Client, Credentials};
 
-use crate::data::{builder, unpacked};
+use super::data::{builder, unpacked};
 
 #[tokio::test]
 async fn a_directory_with_users_rules_and_quotas_opens_whole() {

@@ -8,8 +8,8 @@
 //! The level is a draft until a release has it. Until then, a change to its forms replaces these
 //! directories, and needs no migration.
 
-use crate::data::unpacked;
-use crate::with_bucket::{start, values};
+use super::data::unpacked;
+use super::with_bucket::{start, values};
 
 const NAMES: [&str; 2] = ["feature-level-10-killed", "feature-level-10-stopped"];
 

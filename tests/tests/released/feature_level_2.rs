@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use highwater_client::{Client, GroupState};
 
-use crate::data::{records, started, unpacked, values};
+use super::data::{records, started, unpacked, values};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_2_opens_whole() {

@@ -7,7 +7,7 @@
 
 use highwater_client::Record;
 
-use crate::data::{records, started, unpacked};
+use super::data::{records, started, unpacked};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_4_opens_whole_and_goes_on() {

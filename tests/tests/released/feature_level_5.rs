@@ -4,7 +4,7 @@
 //! broker is in maintenance. One directory was left by `kill -9`; the other is the same after a
 //! start and an orderly stop.
 
-use crate::data::{records, started, unpacked};
+use super::data::{records, started, unpacked};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_5_keeps_its_configuration_and_maintenance() {

@@ -7,7 +7,7 @@
 use highwater_client::schemas::{Compatibility, Definition, Format};
 use highwater_client::{Reason, Record, StartOffset};
 
-use crate::data::{started, unpacked};
+use super::data::{started, unpacked};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_6_keeps_its_schemas_and_their_ids() {

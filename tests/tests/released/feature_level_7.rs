@@ -7,8 +7,8 @@
 
 use highwater_kit::eventually;
 
-use crate::data::unpacked;
-use crate::with_bucket::{start, values};
+use super::data::unpacked;
+use super::with_bucket::{start, values};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_7_reads_its_bucket() {

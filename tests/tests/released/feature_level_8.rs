@@ -7,8 +7,8 @@
 use highwater_client::{Client, Restore};
 use highwater_tests::backup::until_restored;
 
-use crate::data::unpacked;
-use crate::with_bucket::{start, values};
+use super::data::unpacked;
+use super::with_bucket::{start, values};
 
 const NAMES: [&str; 2] = ["feature-level-8-killed", "feature-level-8-stopped"];
 

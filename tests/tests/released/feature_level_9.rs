@@ -7,7 +7,7 @@
 
 use highwater_client::NewTopic;
 
-use crate::data::{started, unpacked, values};
+use super::data::{started, unpacked, values};
 
 #[tokio::test]
 async fn a_directory_of_feature_level_9_has_its_queue_and_goes_on() {

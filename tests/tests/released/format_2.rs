@@ -6,7 +6,7 @@
 
 use highwater_client::{ConsumedRecord, Record};
 
-use crate::data::{records, started, unpacked};
+use super::data::{records, started, unpacked};
 
 #[tokio::test]
 async fn a_directory_of_format_2_opens_whole_and_goes_on() {

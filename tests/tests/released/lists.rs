@@ -13,7 +13,7 @@ use highwater_proto::Reason;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::releases::{assert_kept, assert_kept_or};
+use super::releases::{assert_kept, assert_kept_or};
 
 #[test]
 fn every_released_reason_means_the_same() {

@@ -8,7 +8,7 @@ use highwater_client::{Client, Record};
 use tempfile::TempDir;
 use uuid::{Uuid, uuid};
 
-use crate::data::{records, started, unpacked};
+use super::data::{records, started, unpacked};
 
 /// The id that `fork` was given.
 const CLUSTER_ID: Uuid = uuid!("0c0f7e2a-51d4-4b6e-9a38-7f1b2d9c4e05");

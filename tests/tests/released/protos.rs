@@ -5,8 +5,8 @@ use highwater_proto::FILE_DESCRIPTOR_SET;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
-use crate::breaks::breaks;
-use crate::releases;
+use super::breaks::breaks;
+use super::releases;
 
 const FILE: &str = "protos.binpb";
 

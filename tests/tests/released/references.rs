@@ -5,7 +5,7 @@
 use highwater_client::Record;
 use tempfile::TempDir;
 
-use crate::data::{started, unpacked, values};
+use super::data::{started, unpacked, values};
 
 const LARGE: usize = 200_000;
 /// The lengths of the values in the topic `mixed`.

@@ -1,7 +1,7 @@
 //! The lists of what the last release offered, in a folder that is named after its commit.
 //!
 //! For a new release, change [`LAST`], delete the old folder, and write the new one with
-//! `HIGHWATER_RELEASE=COMMIT cargo test -p highwater-tests --test released`.
+//! `HIGHWATER_RELEASE=COMMIT cargo test -p highwater-tests --test system released::`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

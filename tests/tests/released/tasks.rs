@@ -8,7 +8,7 @@ use highwater_proto::v1;
 use tonic::transport::Endpoint;
 use v1::groups_service_client::GroupsServiceClient;
 
-use crate::data::{started, unpacked};
+use super::data::{started, unpacked};
 
 #[tokio::test]
 async fn a_directory_with_tasks_and_an_owner_opens_whole() {

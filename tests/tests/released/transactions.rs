@@ -8,7 +8,7 @@ use highwater_client::StartOffset;
 use highwater_proto::v1;
 use highwater_proto::v1::transactions_service_client::TransactionsServiceClient;
 
-use crate::data::{started, unpacked};
+use super::data::{started, unpacked};
 
 #[tokio::test]
 async fn a_directory_with_transactions_opens_whole() {

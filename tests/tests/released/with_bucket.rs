@@ -4,7 +4,7 @@ use highwater_broker::Broker;
 use highwater_client::{Client, StartOffset};
 use tempfile::TempDir;
 
-use crate::data::builder;
+use super::data::builder;
 
 /// A broker on `data`, with the bucket that lies in `golden`.
 pub(crate) async fn start(data: &TempDir, golden: &TempDir) -> (Broker, Client) {

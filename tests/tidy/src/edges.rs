@@ -99,6 +99,15 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("highwater-sqlite-example", &["highwater-client"]),
+    (
+        "highwater-benchmarks",
+        &[
+            "highwater-broker",
+            "highwater-client",
+            "highwater-storage",
+            "highwater-streams",
+        ],
+    ),
     ("highwater-kit", &["highwater-broker"]),
     // The protocol is for its tests only.
     (

@@ -4,6 +4,7 @@
 
 mod edges;
 mod purity;
+mod targets;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

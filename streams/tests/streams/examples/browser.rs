@@ -54,7 +54,7 @@ fn render(url: &str) -> Option<String> {
         .as_ref()
         .is_err_and(|error| error.kind() == ErrorKind::NotFound)
     {
-        super::skip("chromium is not installed");
+        highwater_kit::skip("chromium is not installed");
         return None;
     }
     Some(String::from_utf8(output.unwrap().stdout).unwrap())

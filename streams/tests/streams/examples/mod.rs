@@ -18,7 +18,6 @@ mod programs;
 mod recommend;
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
 
 use highwater_broker::Broker;
 use highwater_client::{Client, StartOffset};
@@ -30,12 +29,6 @@ use crate::support::{Event, feed};
 const PAGE: &str = include_str!("../../../../docs/build/streams-examples.md");
 
 type Rows = Vec<(String, String)>;
-
-/// Writes past the harness, which keeps what succeeding tests print to itself. CI fails on it.
-fn skip(why: &str) {
-    let line = format!("skipped: {why}\n");
-    std::io::stderr().write_all(line.as_bytes()).unwrap();
-}
 
 fn in_driver(driver: &TestDriver, input: impl Iterator<Item = Event>, output: &str) -> Rows {
     for event in input {

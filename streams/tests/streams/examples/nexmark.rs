@@ -1,8 +1,8 @@
 //! The Nexmark queries against plain loops over the same events.
 
-#[path = "../../../examples/nexmark/events.rs"]
+#[path = "../../../../tests/benchmarks/src/bin/nexmark/events.rs"]
 mod events;
-#[path = "../../../examples/nexmark/queries.rs"]
+#[path = "../../../../tests/benchmarks/src/bin/nexmark/queries.rs"]
 mod queries;
 
 use std::collections::{BTreeMap, BTreeSet};

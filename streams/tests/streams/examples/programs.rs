@@ -14,15 +14,7 @@ use super::{Finished, Rows, assert_documented, dashboard};
 
 /// The topic `output` after `--feed` and `--to-end`. `None` if the example is not built.
 async fn output_of(example: &str, output: &str) -> Option<Rows> {
-    let tests = std::env::current_exe().unwrap();
-    let program = tests.ancestors().nth(2).unwrap().join("examples");
-    let program = program.join(example);
-    if !program.exists() {
-        super::skip(&format!(
-            "`cargo build --example {example}` has not been run"
-        ));
-        return None;
-    }
+    let program = highwater_kit::example_or_skip(example)?;
     let broker = Broker::builder().in_memory().start().await.unwrap();
     let cache = tempfile::tempdir().unwrap();
     for (argument, printed) in [("--feed", ""), ("--to-end", "Summary { records: ")] {

@@ -21,7 +21,7 @@ import org.apache.flink.streaming.api.windowing.assigners.TumblingEventTimeWindo
 import org.apache.kafka.clients.producer.ProducerRecord;
 
 /**
- * The queries of streams/examples/nexmark in Flink, exactly once, to the end of the input.
+ * The queries of tests/benchmarks/src/bin/nexmark in Flink, exactly once, to the end of the input.
  * Arguments: bootstrap servers, the query, the job's name, and the directory of its checkpoints.
  */
 public final class Nexmark {

@@ -20,8 +20,8 @@ import org.apache.kafka.streams.kstream.TimeWindows;
 import org.apache.kafka.streams.kstream.Windowed;
 
 /**
- * The queries of streams/examples/nexmark in Kafka Streams, exactly once. Arguments: bootstrap
- * servers, the query, the application's id, and the directory of its stores.
+ * The queries of tests/benchmarks/src/bin/nexmark in Kafka Streams, exactly once.
+ * Arguments: bootstrap servers, the query, the application's id, and the directory of its stores.
  */
 public final class Nexmark {
     public record Person(long id, String name, String extra) {}

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use highwater_kit::process::Setup;
+use highwater_kit::skip;
 use highwater_kit::{ReservedPort, wait_for};
-use highwater_tests::skip;
 use rustix::process::Signal;
 
 use super::{SECRET, with_s3};

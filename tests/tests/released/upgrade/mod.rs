@@ -28,11 +28,11 @@ const RECORDS: u64 = 2_500;
 fn released_cluster() -> Option<Scene> {
     let releases = std::env::var_os("RELEASES");
     if releases.is_none() {
-        highwater_tests::skip(
+        highwater_kit::skip(
             "no programs of a release: tests/tests/released/upgrade/run builds them",
         );
     }
-    releases.map(|folder| Scene::new(Path::new(&folder).join(crate::releases::LAST)))
+    releases.map(|folder| Scene::new(Path::new(&folder).join(super::releases::LAST)))
 }
 
 #[test]

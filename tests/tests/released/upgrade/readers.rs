@@ -13,8 +13,8 @@ use highwater_tests::group_diary::{Happening, Ownership};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::upgrade::TOPIC;
-use crate::upgrade::scene::Scene;
+use super::TOPIC;
+use super::scene::Scene;
 
 pub(crate) const GROUPS: [&str; 2] = [TODAY, RELEASED];
 const TODAY: &str = "today";
@@ -49,7 +49,8 @@ impl Readers {
         File::create(&diary).unwrap();
         let members = (0..MEMBERS)
             .map(|number| {
-                let mut member = Command::new(env!("CARGO_BIN_EXE_group-member"));
+                let mut member = Command::new(env!("CARGO_BIN_EXE_test-client"));
+                member.arg("group-member");
                 let arguments = [&number.to_string(), brokers, TODAY, TOPIC];
                 let member = member.args(arguments).arg(SESSION.as_millis().to_string());
                 member.arg(&diary).stdin(Stdio::null()).spawn().unwrap()

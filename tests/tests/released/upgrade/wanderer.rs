@@ -8,7 +8,7 @@ use highwater_client::{Client, Error, Moves, NewTopic, Record, StartOffset};
 use highwater_kit::PATIENCE;
 use tokio::runtime::Runtime;
 
-use crate::upgrade::scene::Scene;
+use super::scene::Scene;
 
 const TOPIC: &str = "letters";
 /// Some segments full.

@@ -1,0 +1,4 @@
+//! Tests of the whole mirror, between clusters in memory.
+
+mod faults;
+mod histories;
