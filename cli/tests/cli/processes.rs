@@ -395,10 +395,7 @@ fn replicas_become_what_a_file_says_and_a_second_time_nothing_changes() {
 
 #[test]
 fn a_terminal_that_was_watched_on_is_given_back() {
-    // The only program that has a terminal at hand everywhere; elsewhere than on Linux it is called
-    // otherwise.
-    let has_terminal = Command::new("script").arg("--version").output();
-    if !has_terminal.is_ok_and(|output| output.status.success()) {
+    if !crate::support::has_script() {
         return;
     }
     let broker = DevBroker::ephemeral();

@@ -129,10 +129,11 @@ fn an_interrupted_creation_says_how_many_topics_there_are() {
     );
 }
 
-/// `script`, which provides the terminal, has other options elsewhere.
-#[cfg(target_os = "linux")]
 #[test]
 fn control_characters_reach_pipes_but_not_terminals() {
+    if !crate::support::has_script() {
+        return;
+    }
     let broker = broker_with("k:\x1b[2J\u{9b}\n");
     for (rest, shown) in [
         ("", r"\x1b[2J\u009b"),

@@ -27,6 +27,17 @@ fn binary() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_highwater"))
 }
 
+/// Whether util-linux's `script`, which gives a command a terminal, is installed. Reports a skip if
+/// it is not. The `script` of other systems has other options.
+pub(crate) fn has_script() -> bool {
+    let version = Command::new("script").arg("--version").output();
+    let is_installed = version.is_ok_and(|output| output.status.success());
+    if !is_installed {
+        highwater_kit::skip("`script` of util-linux is not installed");
+    }
+    is_installed
+}
+
 /// A running broker; killed when dropped.
 pub(crate) struct DevBroker {
     process: Child,

@@ -46,8 +46,7 @@ async fn consent_after(address: &str, arguments: &str, meanwhile: impl Future<Ou
 
 #[tokio::test(flavor = "multi_thread")]
 async fn state_that_is_made_while_a_command_asks_is_discarded_too() {
-    let has_terminal = Command::new("script").arg("--version").output();
-    if !has_terminal.is_ok_and(|output| output.status.success()) {
+    if !crate::support::has_script() {
         return;
     }
     let mut counts = Vec::new();
