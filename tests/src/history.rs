@@ -55,6 +55,11 @@ impl SendBatch {
         })
     }
 
+    /// Its writer and sequences, for messages.
+    pub(crate) fn name(&self) -> String {
+        format!("w{}#{:?}", self.writer, self.sequences)
+    }
+
     /// Number of its records.
     #[must_use]
     pub fn record_count(&self) -> u64 {

@@ -10,15 +10,14 @@
 //! - [`topic_model`]: the same for the state of topics.
 //! - [`group_diary`]: the same for who reads what in a consumer group.
 //!
-//! [`ordeal`] is all of it together, for as long as one likes, with an operator who follows the
-//! manual.
+//! The program `ordeal`, in `tests/ordeal`, runs faults for as long as one likes, with an operator
+//! who follows the manual.
 
 pub mod backup;
 pub mod checker;
 pub mod data_files;
 pub mod group_diary;
 pub mod history;
-pub mod ordeal;
 pub mod page_cache;
 pub mod stamp;
 pub mod topic_model;

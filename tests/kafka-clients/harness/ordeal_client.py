@@ -1,4 +1,4 @@
-"""A client of the ordeal on librdkafka. tests/src/ordeal/lines.rs says what it reads and prints.
+"""A client of the ordeal on librdkafka. tests/ordeal/src/lines.rs says what it reads and prints.
 
 Argument: `idempotent`, `transactional` or `group`.
 """

@@ -1,12 +1,13 @@
 //! What the log holds.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 use highwater_proto::Offset;
 
 use super::evidence::Evidence;
+use super::placement::{Placement, Span};
 use super::{FinalLog, Rule, Violation};
-use crate::history::{Moment, SendBatch, SendOutcome};
+use crate::history::{Moment, ReadRecord, SendBatch, SendOutcome};
 use crate::stamp::Stamp;
 
 /// Checks what the log holds.
@@ -14,14 +15,14 @@ pub(super) fn check(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
     every_record_was_sent(evidence, violations);
     offsets_keep_their_records(evidence, violations);
     reads_agree_with_acks(evidence, violations);
-    records_keep_their_offsets(evidence, violations);
+    records_are_stored_once_unless_refused(evidence, violations);
     producer_sequences_are_unique(evidence, violations);
     acks_do_not_overlap(evidence, violations);
     batches_are_whole(evidence, violations);
-    refused_is_absent(evidence, violations);
     if let Some(last) = evidence.last {
         final_log_is_dense(evidence, last, violations);
-        final_log_holds_everything(evidence, last, violations);
+        final_log_holds_what_was_acked(evidence, last, violations);
+        final_log_holds_what_was_read(evidence, last, violations);
     }
 }
 
@@ -109,22 +110,50 @@ fn acked_records(evidence: &Evidence<'_>) -> Vec<(Offset, Stamp)> {
     acked
 }
 
-/// A record stands at one offset only.
-fn records_keep_their_offsets(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
-    let mut doubles = BTreeMap::new();
-    for record in evidence.sighted() {
-        if let Ok(stamp) = record.stamp
-            && let Some(first) = evidence.seen.get(&stamp)
-            && *first != record.offset
-        {
-            doubles.insert((stamp, record.offset), *first);
+/// The offsets at which each record was seen.
+type Sightings = HashMap<Stamp, BTreeSet<Offset>>;
+
+fn sightings(records: &mut dyn Iterator<Item = &ReadRecord>) -> Sightings {
+    let mut sightings = Sightings::new();
+    for record in records {
+        if let Ok(stamp) = record.stamp {
+            sightings.entry(stamp).or_default().insert(record.offset);
         }
     }
-    for ((stamp, offset), first) in doubles {
-        violations.push(evidence.violation(
-            Rule::StoredOnce,
-            format!("{stamp:?} is at offset {first} and at offset {offset}"),
-        ));
+    sightings
+}
+
+/// Where the records of a batch were seen, and a violation for each second copy of a record.
+fn place(send: &SendBatch, sightings: &Sightings) -> (Placement, Vec<Violation>) {
+    let mut placement = Placement::default();
+    let mut copies = Vec::new();
+    for (stamp, index) in send.stamps().zip(0..) {
+        for offset in sightings.get(&stamp).into_iter().flatten() {
+            let span = Span {
+                index,
+                offset: offset.0,
+                count: 1,
+            };
+            copies.extend(placement.add(span).err());
+        }
+    }
+    (placement, copies)
+}
+
+/// A record is at one offset only, and at none if it was refused for certain.
+fn records_are_stored_once_unless_refused(
+    evidence: &Evidence<'_>,
+    violations: &mut Vec<Violation>,
+) {
+    let sightings = sightings(&mut evidence.sighted());
+    for send in &evidence.sends {
+        let (placement, mut broken) = place(send, &sightings);
+        if let Some((_, SendOutcome::Refused { reason })) = &send.outcome
+            && let Err(violation) = placement.check_refused()
+        {
+            broken.push(violation.of(&format!("refused with {reason}")));
+        }
+        violations.extend(broken.into_iter().map(|it| evidence.of_batch(send, it)));
     }
 }
 
@@ -165,8 +194,8 @@ fn acks_do_not_overlap(evidence: &Evidence<'_>, violations: &mut Vec<Violation>)
                 Rule::OffsetIsUnique,
                 format!(
                     "offset {next} was given to {} and to {}",
-                    named(first),
-                    named(second)
+                    first.name(),
+                    second.name()
                 ),
             ));
         }
@@ -187,7 +216,7 @@ fn batches_are_whole(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
                         Rule::BatchIsWhole,
                         format!(
                             "{} begins at offset {base_offset}, but {stamp:?} is at {offset}",
-                            named(send)
+                            send.name()
                         ),
                     ));
                 }
@@ -199,27 +228,10 @@ fn batches_are_whole(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
                 {
                     violations.push(evidence.violation(
                         Rule::BatchIsWhole,
-                        format!("of {} only a part is there: {stamp:?} is not", named(send)),
+                        format!("of {} only a part is there: {stamp:?} is not", send.name()),
                     ));
                 }
                 _ => {}
-            }
-        }
-    }
-}
-
-/// Nothing that was refused for certain was ever read.
-fn refused_is_absent(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
-    for send in &evidence.sends {
-        let Some((_, SendOutcome::Refused { reason })) = &send.outcome else {
-            continue;
-        };
-        for stamp in send.stamps() {
-            if let Some(offset) = evidence.seen.get(&stamp) {
-                violations.push(evidence.violation(
-                    Rule::RefusedIsAbsent,
-                    format!("{stamp:?} was refused with {reason} and is at offset {offset}"),
-                ));
             }
         }
     }
@@ -246,53 +258,42 @@ fn final_log_is_dense(evidence: &Evidence<'_>, last: &FinalLog, violations: &mut
     }
 }
 
-/// The final log holds everything that was acknowledged and everything that was read, where it was.
-fn final_log_holds_everything(
+/// The final log holds every acknowledged record that has not expired, at its offset.
+fn final_log_holds_what_was_acked(
     evidence: &Evidence<'_>,
     last: &FinalLog,
     violations: &mut Vec<Violation>,
 ) {
-    let held: HashMap<Offset, _> = last
-        .records
-        .iter()
-        .map(|record| (record.offset, record.stamp))
-        .collect();
-    let acked = acked_records(evidence);
-    let mut covered: HashSet<_> = acked.iter().map(|(offset, _)| *offset).collect();
-    let acked = acked.into_iter();
-    let mut promised = Vec::from_iter(acked.map(|(at, stamp)| (at, (stamp, Rule::AckedIsKept))));
-    let read = (evidence.seen.iter()).filter(|(_, offset)| covered.insert(**offset));
-    promised.extend(read.map(|(stamp, offset)| (*offset, (*stamp, Rule::ReadIsKept))));
-    let mut broken: Vec<_> = promised
-        .into_iter()
-        .filter(|(offset, (stamp, _))| {
-            *offset >= last.log_start && held.get(offset) != Some(&Ok(*stamp))
-        })
-        .collect();
-    broken.sort_by_key(|(offset, _)| *offset);
-    for (offset, (stamp, rule)) in broken {
-        let instead = held.get(&offset).map_or_else(
-            || "nothing".to_owned(),
-            |stamp| match stamp {
-                Ok(stamp) => format!("{stamp:?}"),
-                Err(forgery) => format!("a record of which {}", forgery.0),
-            },
-        );
-        let why = if rule == Rule::AckedIsKept {
-            "was acknowledged"
-        } else {
-            "was read"
+    let sightings = sightings(&mut last.records.iter());
+    for send in &evidence.sends {
+        let Some((_, Offset(first))) = send.acked() else {
+            continue;
         };
-        violations.push(evidence.violation(
-            rule,
-            format!("{stamp:?} {why} at offset {offset}; at the end there is {instead}"),
-        ));
+        let count = send.record_count();
+        let expired = last.log_start.0.saturating_sub(first).min(count);
+        let (placement, _) = place(send, &sightings);
+        let checked = placement.check_acked(expired..count, Some((first, first + count - 1)));
+        if let Err(violation) = checked {
+            violations.push(evidence.of_batch(send, violation));
+        }
     }
 }
 
-fn named(send: &SendBatch) -> String {
-    format!(
-        "w{}#{}..{}",
-        send.writer, send.sequences.start, send.sequences.end
-    )
+/// The final log holds every record that was read and has not expired, where it was read.
+fn final_log_holds_what_was_read(
+    evidence: &Evidence<'_>,
+    last: &FinalLog,
+    violations: &mut Vec<Violation>,
+) {
+    let records = last.records.iter();
+    let held: HashMap<Offset, _> = records.map(|it| (it.offset, it.stamp)).collect();
+    let mut read: Vec<_> = evidence.seen.iter().collect();
+    read.sort_by_key(|(_, offset)| **offset);
+    for (stamp, offset) in read {
+        let found = held.get(offset);
+        if *offset >= last.log_start && found != Some(&Ok(*stamp)) {
+            let detail = format!("{stamp:?} was read at {offset}; at the end there is {found:?}");
+            violations.push(evidence.violation(Rule::ReadIsKept, detail));
+        }
+    }
 }

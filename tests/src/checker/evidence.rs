@@ -135,12 +135,13 @@ impl<'a> Evidence<'a> {
         unread
     }
 
+    /// Adds this partition and the batch to a violation.
+    pub(super) fn of_batch(&self, send: &SendBatch, violation: Violation) -> Violation {
+        violation.of(&format!("{}, batch {}", self.place, send.name()))
+    }
+
     /// A broken promise in this partition.
     pub(super) fn violation(&self, rule: Rule, detail: String) -> Violation {
-        Violation {
-            rule,
-            place: self.place,
-            detail,
-        }
+        rule.broken(format!("{}: {detail}", self.place))
     }
 }

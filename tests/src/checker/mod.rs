@@ -1,9 +1,13 @@
 //! Decides whether what the clients saw can have come from a broker that keeps its promises.
 //!
-//! The checker is pure: a [`Ledger`] of all operations and, for each partition, its whole log as
-//! read at the end go in, violations come out. It knows nothing of how the broker works and assumes
-//! nothing where the clients know nothing: a batch whose outcome was never learned may be there or
-//! not, but not twice, not in part, and not out of order.
+//! The checker is pure. [`Rule`] lists the promises, and `placement` holds the rules for a single
+//! write. There are two ways to feed it: [`incremental`] takes a run of any length piece by piece,
+//! and [`check`] takes the whole history of a short run, with the time of each request.
+//!
+//! [`check`] gets a [`Ledger`] of all operations and, for each partition, its whole log as read at
+//! the end. It knows nothing of how the broker works and assumes nothing where the clients know
+//! nothing: a batch whose outcome was never learned may be there or not, but not twice, not in
+//! part, and not out of order.
 //!
 //! Each partition is judged by itself:
 //! - `contents`: what the log holds. Nothing acknowledged is missing, nothing is there twice,
@@ -15,13 +19,14 @@
 //! - `progress`: high watermark, log start and leader epoch never go back, and the log start rises
 //!   for a reason.
 //!
-//! Left out: consumer groups, transactions and compaction, and the state of
-//! topics, which
-//! [`crate::topic_model`] follows.
+//! Only [`incremental`] checks consumer groups, queues, transactions and compaction.
+//! [`crate::topic_model`] follows the state of topics.
 
 mod contents;
 mod evidence;
+pub mod incremental;
 mod order;
+mod placement;
 mod progress;
 mod reads;
 mod violation;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::evidence::Evidence;
+use super::placement::SessionEnd;
 use super::{Rule, Violation};
 use crate::history::SendBatch;
 
@@ -23,20 +24,12 @@ fn sessions_are_in_order(evidence: &Evidence<'_>, violations: &mut Vec<Violation
     }
     for mut sends in sessions.into_values() {
         sends.sort_by_key(|send| send.sequences.start);
-        let placed: Vec<_> = sends
-            .into_iter()
-            .filter_map(|send| Some((send, evidence.position(send)?)))
-            .collect();
-        for pair in placed.windows(2) {
-            let ((first, before), (second, after)) = (pair[0], pair[1]);
-            if after < before {
-                violations.push(evidence.violation(
-                    Rule::SessionOrder,
-                    format!(
-                        "of writer {} sequence {} is at offset {before}, the later {} at {after}",
-                        first.writer, first.sequences.start, second.sequences.start
-                    ),
-                ));
+        let mut end = SessionEnd::default();
+        for send in sends {
+            if let Some(first) = evidence.position(send)
+                && let Err(violation) = end.advance(first.0..first.0 + send.record_count())
+            {
+                violations.push(evidence.of_batch(send, violation));
             }
         }
     }

@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use crate::stamp::Place;
-
 /// A promise of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Rule {
@@ -11,7 +9,7 @@ pub enum Rule {
     AckedIsKept,
     /// An offset is given once.
     OffsetIsUnique,
-    /// A batch that was sent is in the log at most once, however often it was sent.
+    /// A record is in the log at most once, however often it was sent.
     StoredOnce,
     /// A record is byte for byte what a writer sent, to this partition, before it was read.
     OnlyWhatWasSent,
@@ -43,6 +41,26 @@ pub enum Rule {
     LogStartHasAReason,
     /// The leader epoch never goes back.
     LeaderEpochRises,
+    /// A reader of committed records gets none of an aborted transaction.
+    AbortedIsHidden,
+    /// A committed transaction is in the log.
+    CommittedIsKept,
+    /// A transaction is in all of its partitions, or in none.
+    TransactionIsWhole,
+    /// A member's position and a group's committed offsets never go back.
+    PositionRises,
+    /// A group reads every committed record.
+    GroupReadsAll,
+    /// A queue does not deliver a record again after its accept was confirmed.
+    AcceptIsFinal,
+    /// A queue delivers a record only when the earlier records of its key are done.
+    KeyOrder,
+    /// Each key of a compacted topic has its last committed value.
+    KeyHasLastValue,
+    /// Each result of the streams app is that of its input.
+    SumIsExact,
+    /// A reader or the streams app recovers from every error.
+    ClientRecovers,
 }
 
 /// A broken promise.
@@ -50,14 +68,27 @@ pub enum Rule {
 pub struct Violation {
     /// Which.
     pub rule: Rule,
-    /// Where.
-    pub place: Place,
     /// What was seen.
     pub detail: String,
 }
 
+impl Rule {
+    /// A violation of this rule.
+    #[must_use]
+    pub fn broken(self, detail: String) -> Violation {
+        Violation { rule: self, detail }
+    }
+}
+
+impl Violation {
+    /// Adds the partition, batch or group that the violation concerns.
+    pub(super) fn of(self, subject: &str) -> Self {
+        self.rule.broken(format!("{subject}: {}", self.detail))
+    }
+}
+
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} in {}: {}", self.rule, self.place, self.detail)
+        write!(f, "{:?}: {}", self.rule, self.detail)
     }
 }

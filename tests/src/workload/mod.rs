@@ -458,22 +458,6 @@ pub async fn read_once(router: &mut Router, place: Place, from: Offset) -> ReadO
     read_page(router, place, from, v1::RecordFormat::Batches, 0).await
 }
 
-/// Asks for the offset after the last record of a partition until there is an answer.
-///
-/// # Errors
-/// The broker's, if it is not retriable or lasts longer than [`PATIENCE`].
-pub async fn latest(router: &mut Router, place: Place) -> Result<Offset, Failure> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match router.latest(place).await {
-            Err(failure) if failure.retriable && Instant::now() < deadline => {
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-            result => return result,
-        }
-    }
-}
-
 /// Asks for the first offset that a partition holds until there is an answer.
 async fn earliest(router: &mut Router, place: Place) -> Result<Offset, Failure> {
     let deadline = Instant::now() + PATIENCE;

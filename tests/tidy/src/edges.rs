@@ -108,6 +108,16 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-streams",
         ],
     ),
+    (
+        "highwater-ordeal",
+        &[
+            "highwater-client",
+            "highwater-kit",
+            "highwater-proto",
+            "highwater-streams",
+            "highwater-tests",
+        ],
+    ),
     ("highwater-kit", &["highwater-broker"]),
     // The protocol is for its tests only.
     (

@@ -26,7 +26,7 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * A client of the ordeal. tests/src/ordeal/lines.rs says what it reads and prints. Argument:
+ * A client of the ordeal. tests/ordeal/src/lines.rs says what it reads and prints. Argument:
  * `idempotent`, `transactional` or `group`.
  */
 public final class Ordeal {

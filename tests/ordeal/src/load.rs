@@ -8,16 +8,16 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_proto::TopicId;
+use highwater_tests::checker::incremental::{PARTITIONS, TABLE_PARTITIONS};
+use highwater_tests::stamp::Place;
+use highwater_tests::workload::places;
 use uuid::Uuid;
 
 use super::Options;
-use super::checker::{PARTITIONS, TABLE_PARTITIONS};
 use super::clients::{Clients, Library, Program, ROUND_INTERVAL, Role};
 use super::operator::Operator;
 use super::security::Login;
 use super::stage::PATIENCE;
-use crate::stamp::Place;
-use crate::workload::places;
 
 /// The clients run beside the brokers, so the JVM is kept small.
 const JVM_FLAGS: [&str; 5] = [
@@ -29,7 +29,7 @@ const JVM_FLAGS: [&str; 5] = [
 ];
 const LIBRDKAFKA_CLIENT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/kafka-clients/harness/ordeal_client.py"
+    "/../kafka-clients/harness/ordeal_client.py"
 );
 
 /// No record is exhausted, and those of a killed client soon come again.

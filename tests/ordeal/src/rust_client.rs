@@ -11,18 +11,18 @@ use highwater_client::{
 };
 use highwater_proto::{PartitionIndex, TopicId, v1};
 use highwater_streams::{App, Backend, Topic};
+use highwater_tests::checker::incremental::{PARTITIONS, Run, Sum, TABLE};
+use highwater_tests::stamp::Place;
+use highwater_tests::workload::api::{Api, named};
+use highwater_tests::workload::now_ms;
+use highwater_tests::workload::router::Router;
 use tokio::sync::mpsc::{self, Receiver};
 use uuid::Uuid;
 
-use super::checker::{PARTITIONS, Run, Sum, TABLE};
 use super::clients::Role;
 use super::lines::Order;
 use super::queue_client;
 use super::security::Login;
-use crate::stamp::Place;
-use crate::workload::api::{Api, named};
-use crate::workload::now_ms;
-use crate::workload::router::Router;
 
 const MEMBERS: u32 = 3;
 /// Longer than brokers take to fail over.
@@ -36,7 +36,7 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// When there is no such role.
-pub fn run_client(role: &str) -> Result<()> {
+pub(super) fn run_client(role: &str) -> Result<()> {
     let role = Role::ALL.into_iter().find(|it| it.word() == role);
     let role = role.context("there is no such role")?;
     let (sender, orders) = mpsc::channel(1);

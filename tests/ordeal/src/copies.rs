@@ -4,10 +4,10 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_kit::cluster::Cluster;
+use highwater_tests::data_files::copy_folder;
 
 use super::naming::Named;
 use super::stage::{PATIENCE, Stage, Suffered};
-use crate::data_files::copy_folder;
 
 /// "Try a backup": first without `fork`, which must end each copy, and then with it.
 pub(super) fn started(stage: &mut Stage) -> Result<Suffered> {

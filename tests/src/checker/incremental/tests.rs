@@ -158,7 +158,7 @@ fn memory_does_not_grow_with_the_run() {
 fn a_missing_record_is_lost() {
     let mut scene = Scene::new();
     scene.run_of(IDEMPOTENT, 7).count -= 1;
-    assert_eq!(scene.settle(), [Rule::Lost]);
+    assert_eq!(scene.settle(), [Rule::AckedIsKept]);
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn a_second_copy_is_doubled_however_late_it_comes() {
         (0..settlements).for_each(|_| assert_eq!(scene.settle(), []));
         let copy = scene.next_run(round(IDEMPOTENT, 2), 0);
         scene.shown.runs.push(Run { count: 1, ..copy });
-        assert_eq!(scene.settle(), [Rule::Doubled]);
+        assert_eq!(scene.settle(), [Rule::StoredOnce]);
     }
 }
 
@@ -180,7 +180,7 @@ fn rounds_that_change_places_are_reordered() {
         scene.store(round, true);
         (0..=TABLE).for_each(|slot| scene.checker.answer(round, slot, Outcome::Acked(None)));
     }
-    assert_eq!(scene.settle(), [Rule::Reordered]);
+    assert_eq!(scene.settle(), [Rule::SessionOrder]);
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn records_that_change_places_within_a_round_are_reordered() {
         ..whole
     };
     scene.shown.runs.splice(..1, [half(0, 5), half(5, 0)]);
-    assert_eq!(scene.settle(), [Rule::Reordered]);
+    assert_eq!(scene.settle(), [Rule::SessionOrder]);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_record_at_another_offset_than_acknowledged_is_misplaced() {
     let mut scene = Scene::new();
     // Into the gap of the aborted transaction.
     scene.run_of(IDEMPOTENT, 4).offset -= 1;
-    assert_eq!(scene.settle(), [Rule::Misplaced]);
+    assert_eq!(scene.settle(), [Rule::AckedIsKept]);
 }
 
 #[test]
@@ -212,12 +212,12 @@ fn records_that_were_refused_or_never_sent_are_forged() {
     (0..=TABLE).for_each(|slot| scene.checker.answer(refused, slot, Outcome::Refused));
     let run = scene.next_run(refused, 0);
     scene.shown.runs.push(run);
-    assert_eq!(scene.settle(), [Rule::Forged]);
+    assert_eq!(scene.settle(), [Rule::RefusedIsAbsent]);
 
     let mut scene = Scene::new();
     let run = scene.next_run(round(IDEMPOTENT, 99), 0);
     scene.shown.runs.push(run);
-    assert_eq!(scene.settle(), [Rule::Forged]);
+    assert_eq!(scene.settle(), [Rule::OnlyWhatWasSent]);
 }
 
 #[test]
@@ -246,7 +246,7 @@ fn a_round_that_ends_after_the_mark_waits_for_the_next_settlement() {
     let (mark, round) = (scene.checker.mark(), scene.begin(IDEMPOTENT));
     (0..=TABLE).for_each(|slot| scene.checker.answer(round, slot, Outcome::Acked(None)));
     assert_eq!(scene.settle_at(&mark), []);
-    assert_eq!(scene.settle(), [Rule::Lost, Rule::WrongValue]);
+    assert_eq!(scene.settle(), [Rule::AckedIsKept, Rule::KeyHasLastValue]);
 }
 
 #[test]
@@ -256,7 +256,7 @@ fn an_aborted_record_in_the_log_is_an_aborted_read() {
     scene.checker.end(refused, End::Aborted);
     let run = scene.next_run(refused, 0);
     scene.shown.runs.push(run);
-    assert_eq!(scene.settle(), [Rule::AbortedRead]);
+    assert_eq!(scene.settle(), [Rule::AbortedIsHidden]);
 }
 
 #[test]
@@ -264,14 +264,14 @@ fn an_aborted_record_that_only_a_group_gets_is_an_aborted_read() {
     let mut scene = Scene::new();
     scene.group_reads(|_| true);
     (scene.checker).read(GROUP, 1, run(round(TRANSACTIONAL, 3), 0, 7 * SIZE));
-    assert_eq!(scene.settle(), [Rule::AbortedRead]);
+    assert_eq!(scene.settle(), [Rule::AbortedIsHidden]);
 }
 
 #[test]
 fn a_committed_transaction_without_records_is_lost() {
     let mut scene = Scene::new();
     (scene.shown.runs).retain(|run| run.round != round(TRANSACTIONAL, 6));
-    assert_eq!(scene.settle(), [Rule::LostTransaction]);
+    assert_eq!(scene.settle(), [Rule::CommittedIsKept]);
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_transaction_in_some_partitions_is_torn_whatever_its_writer_knows() {
         scene.store(torn, true);
         scene.shown.runs.pop();
         scene.checker.end(torn, end);
-        assert_eq!(scene.settle(), [Rule::TornTransaction]);
+        assert_eq!(scene.settle(), [Rule::TransactionIsWhole]);
     }
 }
 
@@ -295,7 +295,7 @@ fn a_transaction_of_unknown_outcome_ends_alike_in_the_compacted_topic() {
         scene.shown.table.remove(&open.key());
         (scene.shown.table).extend(is_in_table.then(|| (open.key(), open.number)));
         scene.checker.abandon(TRANSACTIONAL);
-        let expected = Vec::from_iter((is_in_log != is_in_table).then_some(Rule::WrongValue));
+        let expected = Vec::from_iter((is_in_log != is_in_table).then_some(Rule::KeyHasLastValue));
         assert_eq!(scene.settle(), expected);
     }
 }
@@ -304,7 +304,7 @@ fn a_transaction_of_unknown_outcome_ends_alike_in_the_compacted_topic() {
 fn a_group_that_leaves_out_a_record_skipped_it() {
     let mut scene = Scene::new();
     scene.group_reads(|run| run.partition != 4 || run.round != round(IDEMPOTENT, 6));
-    assert_eq!(scene.settle(), [Rule::Skipped]);
+    assert_eq!(scene.settle(), [Rule::GroupReadsAll]);
 }
 
 #[test]
@@ -312,12 +312,12 @@ fn a_group_that_gets_other_records_than_the_log_has_is_noticed() {
     let mut scene = Scene::new();
     scene.group_reads(|_| true);
     (scene.checker).read(GROUP, 1, run(round(IDEMPOTENT, 1), 0, 0));
-    assert_eq!(scene.settle(), [Rule::Misplaced]);
+    assert_eq!(scene.settle(), [Rule::ReadIsKept]);
 }
 
 #[test]
 fn a_member_reads_again_only_after_an_assignment_and_from_the_committed_offset() {
-    let cases = [(true, 0, None), (false, 0, Some(Rule::WentBack))];
+    let cases = [(true, 0, None), (false, 0, Some(Rule::PositionRises))];
     for (is_assigned, committed, rule) in cases.into_iter().chain([(true, 1, cases[1].2)]) {
         let mut scene = Scene::new();
         scene.group_reads(|_| true);
@@ -341,7 +341,7 @@ fn committed_offsets_that_fall_went_back() {
             true => scene.checker.committed(GROUP, 3, 21),
             false => scene.shown.committed.get_mut(GROUP).unwrap()[3] = 19,
         }
-        assert_eq!(scene.settle(), [Rule::WentBack]);
+        assert_eq!(scene.settle(), [Rule::PositionRises]);
     }
 }
 
@@ -350,7 +350,7 @@ fn a_high_watermark_that_falls_went_back() {
     let mut scene = Scene::new();
     assert_eq!(scene.settle(), []);
     scene.shown.ends[1] -= 1;
-    assert_eq!(scene.settle(), [Rule::WentBack]);
+    assert_eq!(scene.settle(), [Rule::HighWatermarkRises]);
 }
 
 #[test]
@@ -368,7 +368,7 @@ fn a_key_has_its_last_committed_value() {
         assert_eq!(scene.settle(), []);
         scene.shown.table.remove(key);
         (scene.shown.table).extend(value.map(|value| (key.to_owned(), value)));
-        assert_eq!(scene.settle(), [Rule::WrongValue], "{key}");
+        assert_eq!(scene.settle(), [Rule::KeyHasLastValue], "{key}");
     }
 }
 
@@ -377,7 +377,7 @@ fn an_app_that_drops_or_repeats_input_has_a_wrong_sum() {
     for times in [0, 2] {
         let mut scene = Scene::new();
         scene.app_sums(|run| if run.offset == SIZE { times } else { 1 });
-        assert_eq!(scene.settle(), [Rule::WrongSum]);
+        assert_eq!(scene.settle(), [Rule::SumIsExact]);
     }
 }
 
@@ -390,7 +390,7 @@ fn a_result_may_end_within_a_run_and_comes_once() {
     scene.shown.sums.push((0, sum));
     assert_eq!(scene.settle(), []);
     scene.shown.sums.push((0, sum));
-    assert_eq!(scene.settle(), [Rule::WrongSum]);
+    assert_eq!(scene.settle(), [Rule::SumIsExact]);
 }
 
 #[test]
@@ -398,9 +398,9 @@ fn a_second_reading_must_give_the_same_records() {
     type Spoil = fn(&mut Vec<Run>);
     let cases: [(Spoil, _); 4] = [
         (|_| {}, None),
-        (|runs| runs.truncate(14), Some(Rule::Lost)),
-        (|runs| runs[2].round.number += 1, Some(Rule::Misplaced)),
-        (|runs| runs.push(runs[0]), Some(Rule::WentBack)),
+        (|runs| runs.truncate(14), Some(Rule::ReadIsKept)),
+        (|runs| runs[2].round.number += 1, Some(Rule::ReadIsKept)),
+        (|runs| runs.push(runs[0]), Some(Rule::Contiguous)),
     ];
     for (spoil, rule) in cases {
         let mut scene = Scene::new();
@@ -415,7 +415,7 @@ fn a_second_reading_must_give_the_same_records() {
 
 #[test]
 fn a_recovery_excuses_only_what_it_gave_up() {
-    for (gone_from, rules) in [(14 * SIZE, &[][..]), (12 * SIZE, &[Rule::Lost])] {
+    for (gone_from, rules) in [(14 * SIZE, &[][..]), (12 * SIZE, &[Rule::AckedIsKept])] {
         let mut scene = Scene::new();
         assert_eq!(scene.checker.give_up(0, 14 * SIZE), 2 * SIZE);
         (scene.shown.runs).retain(|run| run.partition != 0 || run.offset < gone_from);

@@ -20,28 +20,28 @@ mod log;
 mod queue;
 mod round;
 mod table;
-mod violation;
 
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, Range};
 
 use groups::Group;
 use ledger::Ledger;
-pub(super) use ledger::{End, Outcome};
+pub use ledger::{End, Outcome};
 use log::Log;
-pub(super) use log::{Run, Sum};
+pub use log::{Run, Sum};
 use queue::Queue;
-pub(super) use queue::{Job, Step};
-pub(super) use round::{PARTITIONS, Round, TABLE, TABLE_PARTITIONS};
+pub use queue::{Job, Step};
+pub use round::{PARTITIONS, Round, TABLE, TABLE_PARTITIONS};
 use table::Table;
-pub(super) use violation::{Rule, Violation};
+
+use super::{Rule, Violation};
 
 /// An offset for each partition.
-pub(super) type Offsets = [u64; PARTITIONS];
+pub type Offsets = [u64; PARTITIONS];
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(super) struct Checker {
+pub struct Checker {
     ledger: Ledger,
     logs: [Log; PARTITIONS],
     groups: BTreeMap<String, Group>,
@@ -55,7 +55,7 @@ pub(super) struct Checker {
 
 /// A moment, with what was known then.
 #[derive(Debug)]
-pub(super) struct Mark {
+pub struct Mark {
     number: u64,
     /// By group.
     committed: BTreeMap<String, Offsets>,
@@ -63,125 +63,131 @@ pub(super) struct Mark {
 
 /// What the cluster showed after a [`Mark`].
 #[derive(Debug, Default)]
-pub(super) struct Evidence {
+pub struct Evidence {
     /// The high watermarks.
-    pub(super) ends: Offsets,
+    pub ends: Offsets,
     /// The committed records from the ends of the last settlement to these, in the order read.
-    pub(super) runs: Vec<Run>,
+    pub runs: Vec<Run>,
     /// By group; 0 where it has none.
-    pub(super) committed: BTreeMap<String, Offsets>,
+    pub committed: BTreeMap<String, Offsets>,
     /// The compacted topic: the round that wrote each key's value.
-    pub(super) table: BTreeMap<String, u64>,
+    pub table: BTreeMap<String, u64>,
     /// The app's new results, with their partitions.
-    pub(super) sums: Vec<(usize, Sum)>,
+    pub sums: Vec<(usize, Sum)>,
 }
 
 /// How much was judged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Checked {
+pub struct Checked {
     /// Records that were acknowledged, and committed if they were in a transaction.
-    pub(super) records: u64,
-    pub(super) committed: u64,
-    pub(super) aborted: u64,
+    pub records: u64,
+    /// Committed transactions.
+    pub committed: u64,
+    /// Aborted transactions.
+    pub aborted: u64,
     /// Transactions whose writer never learned the outcome.
-    pub(super) undecided: u64,
+    pub undecided: u64,
     /// Records that groups read, with repeats.
-    pub(super) reads: u64,
+    pub reads: u64,
     /// Records that workers took and accepted.
-    pub(super) jobs: u64,
-    pub(super) keys: u64,
-    pub(super) sums: u64,
+    pub jobs: u64,
+    /// Keys of the compacted topic.
+    pub keys: u64,
+    /// Results of the app.
+    pub sums: u64,
 }
 
 impl Checker {
     /// Notes a writer's next round, of `size` records for each partition.
-    pub(super) fn begin(&mut self, writer: u32, size: u64, is_transaction: bool) -> Round {
+    pub fn begin(&mut self, writer: u32, size: u64, is_transaction: bool) -> Round {
         let round = self.ledger.begin(writer, size, is_transaction);
         self.table.begin(round);
         round
     }
 
     /// Notes what became of a round's records for one partition, or for [`TABLE`].
-    pub(super) fn answer(&mut self, round: Round, slot: usize, outcome: Outcome) {
+    pub fn answer(&mut self, round: Round, slot: usize, outcome: Outcome) {
         self.ledger.answer(round, slot, outcome);
     }
 
     /// Notes how a transaction ended.
-    pub(super) fn end(&mut self, round: Round, end: End) {
+    pub fn end(&mut self, round: Round, end: End) {
         self.ledger.end(round, end);
     }
 
     /// The writer's process has ended, so its open rounds get no answer.
-    pub(super) fn abandon(&mut self, writer: u32) {
+    pub fn abandon(&mut self, writer: u32) {
         self.ledger.abandon(writer);
     }
 
     /// The numbers of a writer's rounds from its first unfinished one to its last.
-    pub(super) fn open_rounds(&self, writer: u32) -> Range<u64> {
+    pub fn open_rounds(&self, writer: u32) -> Range<u64> {
         self.ledger.open_rounds(writer)
     }
 
     /// Whether all records of a round are known to be stored.
-    pub(super) fn is_stored(&self, round: Round) -> bool {
+    pub fn is_stored(&self, round: Round) -> bool {
         self.ledger.is_stored(round)
     }
 
     /// A member begins to read a partition.
-    pub(super) fn assigned(&mut self, group: &str, member: u32, partition: usize) {
+    pub fn assigned(&mut self, group: &str, member: u32, partition: usize) {
         self.group(group).assigned(member, partition);
     }
 
     /// A member was given records.
-    pub(super) fn read(&mut self, group: &str, member: u32, run: Run) {
+    pub fn read(&mut self, group: &str, member: u32, run: Run) {
         let went_back = self.group(group).read(member, run);
         if !self.is_recovered {
-            (self.violations).extend(went_back.map(|violation| violation.of(group)));
+            (self.violations)
+                .extend(went_back.map(|violation| violation.of(&format!("group {group}"))));
         }
     }
 
     /// A member's commit was acknowledged.
-    pub(super) fn committed(&mut self, group: &str, partition: usize, offset: u64) {
+    pub fn committed(&mut self, group: &str, partition: usize, offset: u64) {
         self.group(group).committed(partition, offset);
     }
 
     /// The offsets after the last records that a group has read.
-    pub(super) fn reached(&self, group: &str) -> Offsets {
+    pub fn reached(&self, group: &str) -> Offsets {
         self.groups.get(group).map_or([0; _], Group::reached)
     }
 
     /// A worker of the queue has made a step.
-    pub(super) fn handled(&mut self, step: Step, job: Job) {
+    pub fn handled(&mut self, step: Step, job: Job) {
         let broken = self.queues[job.partition].note(step, job);
         (self.violations).extend(broken.filter(|_| !self.is_recovered));
     }
 
     /// The first jobs that no worker has tried to accept.
-    pub(super) fn jobs_reached(&self) -> Offsets {
+    pub fn jobs_reached(&self) -> Offsets {
         self.queues.each_ref().map(Queue::reached)
     }
 
     /// The first jobs that are not forgotten.
-    pub(super) fn jobs_kept(&self) -> Offsets {
+    pub fn jobs_kept(&self) -> Offsets {
         self.queues.each_ref().map(Queue::start)
     }
 
     /// A recovery keeps the offsets below `end`. Returns how many acknowledged records it may lose.
-    pub(super) fn give_up(&mut self, partition: usize, end: u64) -> u64 {
+    pub fn give_up(&mut self, partition: usize, end: u64) -> u64 {
         let settled = self.logs[partition].end();
         if end < settled {
             let what = format!("a recovery ends {partition} at {end}; all replicas had {settled}");
-            self.violations.push(Rule::Lost.broken(what));
+            self.violations.push(Rule::ReadIsKept.broken(what));
         }
         self.is_recovered = true;
         self.ledger.give_up(partition, end)
     }
 
-    pub(super) fn is_recovered(&self) -> bool {
+    /// Whether a recovery has given up records.
+    pub fn is_recovered(&self) -> bool {
         self.is_recovered
     }
 
     /// Begins a settlement.
-    pub(super) fn mark(&mut self) -> Mark {
+    pub fn mark(&mut self) -> Mark {
         let committed = |(name, group): (&String, &Group)| (name.clone(), group.offsets());
         Mark {
             number: self.ledger.mark(),
@@ -190,7 +196,7 @@ impl Checker {
     }
 
     /// Judges all that was finished before the mark. Each group must have reached the ends.
-    pub(super) fn settle(&mut self, mark: &Mark, evidence: &Evidence) -> Checked {
+    pub fn settle(&mut self, mark: &Mark, evidence: &Evidence) -> Checked {
         let found = &mut self.violations;
         let starts = self.logs.each_ref().map(Log::end);
         for run in &evidence.runs {
@@ -213,7 +219,8 @@ impl Checker {
                 let known = mark.committed.get(name).copied().unwrap_or_default();
                 group.shown(known, *shown, &mut wrong);
             }
-            found.extend(wrong.into_iter().map(|violation| violation.of(name)));
+            let subject = format!("group {name}");
+            found.extend(wrong.into_iter().map(|violation| violation.of(&subject)));
         }
         checked.jobs = self.queues.iter_mut().map(Queue::settle).sum();
         checked.keys = self.table.judge(&evidence.table, &self.ledger, found);
@@ -231,27 +238,28 @@ impl Checker {
     }
 
     /// The settled offsets of a partition that are not forgotten.
-    pub(super) fn kept(&self, partition: usize) -> Range<u64> {
+    pub fn kept(&self, partition: usize) -> Range<u64> {
         self.logs[partition].start()..self.logs[partition].end()
     }
 
     /// Compares a second reading of settled offsets with the first.
-    pub(super) fn read_again(&mut self, partition: usize, offsets: Range<u64>, runs: &[Run]) {
+    pub fn read_again(&mut self, partition: usize, offsets: Range<u64>, runs: &[Run]) {
         let compared = self.logs[partition].compare(offsets, runs);
         self.violations.extend(compared.err());
     }
 
     /// Forgets the offsets below `before`.
-    pub(super) fn trim(&mut self, partition: usize, before: u64) {
+    pub fn trim(&mut self, partition: usize, before: u64) {
         self.logs[partition].trim(before);
     }
 
     /// Notes what the caller has found.
-    pub(super) fn report(&mut self, violation: Violation) {
+    pub fn report(&mut self, violation: Violation) {
         self.violations.push(violation);
     }
 
-    pub(super) fn violations(&self) -> &[Violation] {
+    /// Every violation so far.
+    pub fn violations(&self) -> &[Violation] {
         &self.violations
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use futures::future::{join_all, try_join_all};
 use highwater_client::{Client, Job, Record};
+use highwater_tests::checker::incremental::{self, PARTITIONS, Step};
 use tokio::time::sleep;
 
-use super::checker::{self, PARTITIONS, Step};
 use super::clients::ROUND_INTERVAL;
 use super::lines::Handled;
 
@@ -51,7 +51,7 @@ async fn work(client: &Client, group: &str, topic: &str) -> Result<()> {
     loop {
         let job = jobs.recv().await?;
         let key = str::from_utf8(job.record.key.as_deref().unwrap_or_default())?;
-        let named = checker::Job {
+        let named = incremental::Job {
             partition: job.record.partition as usize,
             offset: job.record.offset,
             count: job.delivery_count,
@@ -63,7 +63,7 @@ async fn work(client: &Client, group: &str, topic: &str) -> Result<()> {
     }
 }
 
-async fn handle(job: Job, named: checker::Job) {
+async fn handle(job: Job, named: incremental::Job) {
     let say = |step| println!("{}", Handled(step, named));
     say(Step::Taken);
     sleep(Duration::from_millis(rand::random_range(0..=MOST_WORK_MS))).await;

@@ -1,14 +1,12 @@
-//! Everything that can happen to a cluster, one fault after the other: see
-//! `highwater_tests::ordeal`.
+//! The ordeal's command line, and the programs that it names.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use highwater_tests::ordeal::{self, Options};
 
-const USAGE: &str = "\
+pub(super) const USAGE: &str = "\
 usage: ordeal [OPTION]...
   --minutes N          begin no fault after this time; 60 unless a count is given
   --records N          run until so many acknowledged records are checked
@@ -21,26 +19,42 @@ usage: ordeal [OPTION]...
   --highwater PROGRAM  the command line to use
   --broker PROGRAM     the broker to use; only broker-under-test has a clock that can be wrong";
 
-fn main() -> Result<ExitCode> {
-    let words = Vec::from_iter(std::env::args().skip(1));
-    if let [flag, role] = &words[..]
-        && flag == "--client"
-    {
-        return ordeal::run_client(role).map(|()| ExitCode::FAILURE);
-    }
-    let Some(options) = parse(words.into_iter())? else {
-        eprintln!("{USAGE}");
-        return Ok(ExitCode::from(2));
-    };
-    build(&options)?;
-    println!("seed {}, {} brokers", options.seed, options.brokers);
-    Ok(match ordeal::run(&options)? {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
-    })
+/// What to run.
+#[derive(Clone, Debug)]
+pub(super) struct Options {
+    /// No fault begins after this time.
+    pub(super) duration: Option<Duration>,
+    /// The run ends once it has checked so many records under so many faults. It fails if the time
+    /// is up before. With both at 0, only the time counts.
+    pub(super) records: u64,
+    /// See `records`.
+    pub(super) faults: u64,
+    /// Three or five.
+    pub(super) brokers: u32,
+    /// Records that all writers together are given each second, while they keep up.
+    pub(super) rate: u64,
+    /// Where `tests/kafka-clients/setup` has installed Java's and librdkafka's clients, if they
+    /// take part.
+    pub(super) kafka_clients: Option<PathBuf>,
+    /// Decides which fault comes when, and to whom.
+    pub(super) seed: u64,
+    /// The program `highwater`.
+    pub(super) highwater: PathBuf,
+    /// The program `broker-under-test`, or `highwater-broker`, whose clock cannot be set.
+    pub(super) broker: PathBuf,
+    /// The program `ordeal`, which also runs the clients in Rust.
+    pub(super) ordeal: PathBuf,
+    /// Only faults whose names contain one of these; all if it is empty.
+    pub(super) only: Vec<String>,
 }
 
-fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Options>> {
+impl Options {
+    pub(super) fn is_wanted(&self, name: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|part| name.contains(part))
+    }
+}
+
+pub(super) fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Options>> {
     const MINUTE: Duration = Duration::from_secs(60);
     let mut options = Options {
         duration: None,
@@ -85,7 +99,7 @@ fn beside(name: &str) -> Result<PathBuf> {
 }
 
 /// `cargo run` builds only this program. In that case, builds the others in the same way.
-fn build(options: &Options) -> Result<()> {
+pub(super) fn build(options: &Options) -> Result<()> {
     let Some(cargo) = std::env::var_os("CARGO") else {
         return Ok(());
     };

@@ -1,26 +1,30 @@
 //! The unit of a writer's work.
 
 /// Partitions of the topic that all write to.
-pub(crate) const PARTITIONS: usize = 6;
+pub const PARTITIONS: usize = 6;
 /// The number that stands for the compacted topic, beside those of the partitions.
-pub(crate) const TABLE: usize = PARTITIONS;
-pub(crate) const TABLE_PARTITIONS: u64 = 3;
+pub const TABLE: usize = PARTITIONS;
+/// Partitions of the compacted topic.
+pub const TABLE_PARTITIONS: u64 = 3;
 
 /// The same number of records for each partition, and one record for the compacted topic. A
 /// transactional writer sends it as one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Round {
-    pub(crate) writer: u32,
-    pub(crate) number: u64,
+pub struct Round {
+    /// The writer's number.
+    pub writer: u32,
+    /// Counts the writer's rounds from 0.
+    pub number: u64,
 }
 
 impl Round {
     /// Its key in the compacted topic. No two writers share a key.
-    pub(crate) fn key(self) -> String {
+    pub fn key(self) -> String {
         format!("{}-{}", self.writer, self.key_number())
     }
 
-    pub(crate) fn key_partition(self) -> u64 {
+    /// The partition of its key.
+    pub fn key_partition(self) -> u64 {
         self.key_number() % TABLE_PARTITIONS
     }
 
@@ -33,12 +37,12 @@ impl Round {
     }
 
     /// Whether it writes a tombstone.
-    pub(crate) fn deletes(self) -> bool {
+    pub fn deletes(self) -> bool {
         self.number % 11 == 5
     }
 
     /// Whether a transactional writer aborts it on purpose.
-    pub(crate) fn aborts(self) -> bool {
+    pub fn aborts(self) -> bool {
         self.number % 7 == 3
     }
 }

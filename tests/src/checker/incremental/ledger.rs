@@ -7,14 +7,15 @@ use super::Checked;
 use super::log::Run;
 use super::round::{PARTITIONS, Round, TABLE};
 use super::table::Table;
-use super::violation::{Rule, Violation};
+use crate::checker::placement::{Placement, SessionEnd, Span};
+use crate::checker::{Rule, Violation};
 
 /// Settlements for which a judged round is kept: a record of unknown outcome may still arrive.
 const KEPT_SETTLEMENTS: u64 = 3;
 
 /// What a writer was told of a round's records for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// With the offsets of the first and the last record, if it was told them.
     Acked(Option<(u64, u64)>),
     /// None is stored.
@@ -25,9 +26,12 @@ pub(crate) enum Outcome {
 
 /// What a writer was told of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub enum End {
+    /// The commit was confirmed.
     Committed,
+    /// The abort was confirmed.
     Aborted,
+    /// The writer never learned the outcome.
     Unknown,
 }
 
@@ -46,7 +50,7 @@ struct Entry {
     is_transaction: bool,
     outcomes: [Option<Outcome>; PARTITIONS + 1],
     end: Option<End>,
-    found: [Vec<Run>; PARTITIONS],
+    found: [Placement; PARTITIONS],
     /// The number of the first mark after it was finished.
     finished_at: Option<u64>,
     judged_at: Option<u64>,
@@ -60,7 +64,7 @@ struct Writer {
     first_open: u64,
     first_unjudged: u64,
     /// The offsets after its last records that were judged.
-    ends: [u64; PARTITIONS],
+    ends: [SessionEnd; PARTITIONS],
 }
 
 /// See the module.
@@ -157,18 +161,18 @@ impl Ledger {
         let entry = self.entries.get_mut(&run.round);
         let Some(entry) = entry.filter(|entry| run.index + run.count <= entry.size) else {
             return Some(match was_begun && !self.entries.contains_key(&run.round) {
-                true => Rule::Doubled.broken(format!("{run:?} is of a round that was settled")),
-                false => Rule::Forged.broken(format!("{run:?} was never sent")),
+                true => Rule::StoredOnce.broken(format!("{run:?} is of a round that was settled")),
+                false => Rule::OnlyWhatWasSent.broken(format!("{run:?} was never sent")),
             });
         };
-        let found = &mut entry.found[run.partition];
-        let overlaps = |other: &&Run| {
-            other.index < run.index + run.count && run.index < other.index + other.count
+        let span = Span {
+            index: run.index,
+            offset: run.offset,
+            count: run.count,
         };
-        if let Some(first) = found.iter().find(overlaps) {
-            return Some(Rule::Doubled.broken(format!("{run:?} repeats {first:?}")));
+        if let Err(violation) = entry.found[run.partition].add(span) {
+            return Some(entry.of_write(run.partition, violation));
         }
-        found.push(run);
         // Otherwise that comes when it is judged.
         entry.judged_at?;
         entry.judge_presence().err()
@@ -252,52 +256,61 @@ impl Entry {
     /// The other partitions show how a transaction of unknown outcome ended.
     fn table_fate(&self) -> Fate {
         match self.fate(TABLE) {
-            Fate::Open if self.is_transaction && self.found[0].is_empty() => Fate::Absent,
+            Fate::Open if self.is_transaction && self.found[0].count() == 0 => Fate::Absent,
             Fate::Open if self.is_transaction => Fate::Stored,
             fate => fate,
         }
     }
 
     fn judge_presence(&self) -> Result<(), Violation> {
-        let counts: [u64; _] =
-            (self.found.each_ref()).map(|runs| runs.iter().map(|run| run.count).sum());
-        let is_in = |partition: usize, fate| self.fate(partition) == fate;
+        let counts = self.found.each_ref().map(Placement::count);
         let (is_none, is_all) = (counts == [0; _], counts == [self.size; _]);
         let rule = if self.is_aborted() && !is_none {
-            Rule::AbortedRead
+            Rule::AbortedIsHidden
         } else if self.is_given_up {
             return Ok(());
         } else if self.is_transaction && !is_none && !is_all {
-            Rule::TornTransaction
-        } else if self.is_transaction && is_none && is_in(0, Fate::Stored) {
-            Rule::LostTransaction
-        } else if (0..PARTITIONS).any(|at| is_in(at, Fate::Stored) && counts[at] < self.size) {
-            Rule::Lost
-        } else if (0..PARTITIONS).any(|at| is_in(at, Fate::Absent) && counts[at] > 0) {
-            Rule::Forged
+            Rule::TransactionIsWhole
+        } else if self.is_transaction && is_none && self.fate(0) == Fate::Stored {
+            Rule::CommittedIsKept
         } else {
-            return Ok(());
+            return self.judge_writes();
         };
         Err(rule.broken(format!("the partitions have {counts:?} of {self:?}")))
     }
 
+    fn judge_writes(&self) -> Result<(), Violation> {
+        for (partition, placement) in self.found.iter().enumerate() {
+            let acked = match self.outcomes[partition] {
+                Some(Outcome::Acked(offsets)) => offsets,
+                _ => None,
+            };
+            let checked = match self.fate(partition) {
+                Fate::Stored => placement.check_acked(0..self.size, acked),
+                Fate::Absent => placement.check_refused(),
+                Fate::Open => Ok(()),
+            };
+            checked.map_err(|violation| self.of_write(partition, violation))?;
+        }
+        Ok(())
+    }
+
     /// Records of unknown outcome have no order: a request that timed out may be overtaken.
     fn judge_order(&self, writer: &mut Writer) -> Result<(), Violation> {
-        for at in (0..PARTITIONS).filter(|at| self.fate(*at) == Fate::Stored) {
-            let runs = &self.found[at];
-            let (first, last) = (runs[0].offset, runs[runs.len() - 1].end() - 1);
-            let before = std::mem::replace(&mut writer.ends[at], last + 1);
-            if first < before || !runs.is_sorted_by_key(|run| run.index) {
-                let what = format!("{runs:?}; the writer's earlier records end at {before}");
-                return Err(Rule::Reordered.broken(what));
-            }
-            if let Some(Outcome::Acked(Some(told))) = self.outcomes[at]
-                && told != (first, last)
+        for (partition, end) in writer.ends.iter_mut().enumerate() {
+            if self.fate(partition) == Fate::Stored
+                && let Some(offsets) = self.found[partition].offsets()
             {
-                return Err(Rule::Misplaced.broken(format!("{runs:?} were acked at {told:?}")));
+                let checked = end.advance(offsets);
+                checked.map_err(|violation| self.of_write(partition, violation))?;
             }
         }
         Ok(())
+    }
+
+    /// Adds this round and the partition to a violation.
+    fn of_write(&self, partition: usize, violation: Violation) -> Violation {
+        violation.of(&format!("{:?} in partition {partition}", self.round))
     }
 
     fn count(&self, checked: &mut Checked) {

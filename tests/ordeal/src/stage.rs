@@ -10,6 +10,8 @@ use anyhow::{Context as _, Result, ensure};
 use highwater_kit::ReservedPort;
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Setup;
+use highwater_tests::checker::incremental::PARTITIONS;
+use highwater_tests::stamp::Place;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
 use rand::{Rng as _, SeedableRng as _};
@@ -17,7 +19,6 @@ use rand::{Rng as _, SeedableRng as _};
 use super::Options;
 use super::audit::Audit;
 use super::changes::PassingTopic;
-use super::checker::PARTITIONS;
 use super::disk::Disk;
 use super::fault::Fault;
 use super::load::{Access, Era, Load};
@@ -26,7 +27,6 @@ use super::operator::Operator;
 use super::report::{Line, Report};
 use super::security::Secrets;
 use super::waits::until;
-use crate::stamp::Place;
 
 /// Brokers take turns in these. Of five, the third is alone in its rack.
 const RACKS: u32 = 3;

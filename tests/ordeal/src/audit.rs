@@ -11,9 +11,11 @@ use anyhow::{Context as _, Result, ensure};
 use highwater_client::{BatchEvent, Client, Error, StartOffset};
 use highwater_proto::Offset;
 use highwater_proto::batch::{Record, Records};
+use highwater_tests::checker::incremental::{
+    Checked, Evidence, Offsets, PARTITIONS, Run, Sum, TABLE_PARTITIONS,
+};
 use tokio::runtime::Runtime;
 
-use super::checker::{Checked, Evidence, Offsets, PARTITIONS, Run, Sum, TABLE_PARTITIONS};
 use super::load::Load;
 use super::security::Login;
 use super::stage::PATIENCE;

@@ -11,9 +11,10 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
+use highwater_tests::checker::Rule;
+use highwater_tests::checker::incremental::{Checker, End, Outcome, Round, TABLE};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::checker::{Checker, End, Outcome, Round, Rule, TABLE};
 use super::lines::{Order, Said};
 
 /// A writer gets a round this often, unless it is behind.
@@ -123,7 +124,9 @@ impl Clients {
                 while !lock(&state).is_stopped {
                     if let Err(error) = run(&program, &mut command, &log, &state) {
                         let what = format!("{}: {error:#}", program.name());
-                        return lock(&state).checker.report(Rule::ClientFailed.broken(what));
+                        return lock(&state)
+                            .checker
+                            .report(Rule::ClientRecovers.broken(what));
                     }
                     std::thread::sleep(START_AGAIN_AFTER);
                 }
@@ -242,7 +245,8 @@ impl State {
         let said = match Said::parse(line) {
             Ok(said) => said,
             Err(error) => {
-                return checker.report(Rule::Forged.broken(format!("{name}: {line}: {error}")));
+                return checker
+                    .report(Rule::OnlyWhatWasSent.broken(format!("{name}: {line}: {error}")));
             }
         };
         if let Said::Answer(_, 0..TABLE, Outcome::Acked(_), _) | Said::End(_, End::Committed) = said
@@ -279,7 +283,7 @@ impl State {
         if program.role.writes() || self.checker.is_recovered() {
             *self.failures.entry(what).or_default() += 1;
         } else {
-            self.checker.report(Rule::ClientFailed.broken(what));
+            self.checker.report(Rule::ClientRecovers.broken(what));
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::checker::Checked;
+use highwater_tests::checker::incremental::Checked;
+
 use super::naming::Named;
 
 /// A fault that was got over.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::violation::{Rule, Violation};
+use crate::checker::{Rule, Violation};
 
 /// Records that are remembered after they are done: far more than are written while a delivery can
 /// be on its way.
@@ -13,7 +13,8 @@ const KEPT_OFFSETS: u64 = 5_000;
 
 /// What a worker does with a delivery, unless it releases that.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
+    /// It has received the record.
     Taken,
     /// It is about to send its accept.
     Accepting,
@@ -23,12 +24,15 @@ pub(crate) enum Step {
 
 /// A delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Job {
-    pub(crate) partition: usize,
-    pub(crate) offset: u64,
+pub struct Job {
+    /// The record's partition.
+    pub partition: usize,
+    /// The record's offset.
+    pub offset: u64,
     /// How often the record was delivered, this time included.
-    pub(crate) count: u32,
-    pub(crate) key: u32,
+    pub count: u32,
+    /// The record's key.
+    pub key: u32,
 }
 
 /// See the module.
@@ -55,7 +59,7 @@ impl Queue {
     /// Steps must be noted in the order in which they were made.
     pub(super) fn note(&mut self, step: Step, job: Job) -> Option<Violation> {
         if job.offset < self.start {
-            return Some(Rule::Redelivered.broken(format!("{job:?} was done long ago")));
+            return Some(Rule::AcceptIsFinal.broken(format!("{job:?} was done long ago")));
         }
         let record = self.records.entry(job.offset).or_default();
         match step {
@@ -77,11 +81,11 @@ impl Queue {
         if Some(job.count) < record.accepting {
             None
         } else if record.is_accepted {
-            Some(Rule::Redelivered.broken(format!("{job:?} follows a confirmed accept")))
+            Some(Rule::AcceptIsFinal.broken(format!("{job:?} follows a confirmed accept")))
         } else if last > job.offset {
-            Some(Rule::Overtaken.broken(format!("{job:?} follows offset {last} of its key")))
+            Some(Rule::KeyOrder.broken(format!("{job:?} follows offset {last} of its key")))
         } else if last < job.offset && is_last_open {
-            Some(Rule::Overtaken.broken(format!("{job:?} passes offset {last} of its key")))
+            Some(Rule::KeyOrder.broken(format!("{job:?} passes offset {last} of its key")))
         } else {
             None
         }
@@ -132,7 +136,7 @@ mod tests {
         assert_eq!(broken_by(&[taken, accepting, again]), None);
         for again in [again, taken] {
             let confirmed = [taken, accepting, (Accepted, 0, 1), again];
-            assert_eq!(broken_by(&confirmed), Some(Rule::Redelivered));
+            assert_eq!(broken_by(&confirmed), Some(Rule::AcceptIsFinal));
         }
     }
 
@@ -147,10 +151,10 @@ mod tests {
     fn no_record_overtakes_an_earlier_one_of_its_key() {
         let (first, accepting, second) = ((Taken, 0, 1), (Accepting, 0, 1), (Taken, 1, 1));
         assert_eq!(broken_by(&[first, accepting, second]), None);
-        assert_eq!(broken_by(&[first, second]), Some(Rule::Overtaken));
-        assert_eq!(broken_by(&[second, first]), Some(Rule::Overtaken));
+        assert_eq!(broken_by(&[first, second]), Some(Rule::KeyOrder));
+        assert_eq!(broken_by(&[second, first]), Some(Rule::KeyOrder));
         let retried = [first, accepting, second, (Taken, 0, 2)];
-        assert_eq!(broken_by(&retried), Some(Rule::Overtaken));
+        assert_eq!(broken_by(&retried), Some(Rule::KeyOrder));
     }
 
     #[test]
@@ -173,6 +177,9 @@ mod tests {
             (queue.start(), queue.records.len() as u64),
             (10, KEPT_OFFSETS)
         );
-        assert_eq!(judge(&mut queue, &[(Taken, 9, 2)]), Some(Rule::Redelivered));
+        assert_eq!(
+            judge(&mut queue, &[(Taken, 9, 2)]),
+            Some(Rule::AcceptIsFinal)
+        );
     }
 }

@@ -23,8 +23,9 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Context as _, Result, bail, ensure};
-
-use super::checker::{End, Job, Outcome, PARTITIONS, Round, Run, Step, TABLE};
+use highwater_tests::checker::incremental::{
+    End, Job, Outcome, PARTITIONS, Round, Run, Step, TABLE,
+};
 
 /// Digits of a value in the compacted topic: enough to fill its segments.
 const VALUE_DIGITS: usize = 400;

@@ -6,15 +6,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_proto::TopicId;
+use highwater_tests::data_files::{FileKind, files, flip_bit, flip_bits_of_frames};
+use highwater_tests::stamp::Place;
+use highwater_tests::workload::places;
 use rand::Rng as _;
 use uuid::Uuid;
 
 use super::disks_lost::{GROUPS_TOPIC, lose, replace};
 use super::naming::Named;
 use super::stage::{PATIENCE, Stage, Suffered};
-use crate::data_files::{FileKind, files, flip_bit, flip_bits_of_frames};
-use crate::stamp::Place;
-use crate::workload::places;
 
 /// What is said of a replica that is damaged, or that takes the place of one.
 const REBUILT: [&str; 4] = [

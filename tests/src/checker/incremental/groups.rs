@@ -6,7 +6,7 @@ use super::Offsets;
 use super::ledger::Ledger;
 use super::log::{Log, Run};
 use super::round::PARTITIONS;
-use super::violation::{Rule, Violation};
+use crate::checker::{Rule, Violation};
 
 /// A group reads every committed record at least once. It reads one again only after an
 /// assignment, and never one below an offset that it had committed by then.
@@ -30,7 +30,7 @@ impl Group {
         self.reached[run.partition] = self.reached[run.partition].max(run.end());
         let least = self.positions.insert((member, run.partition), run.end())?;
         (run.offset < least).then(|| {
-            Rule::WentBack.broken(format!("member {member} was at {least}, and got {run:?}"))
+            Rule::PositionRises.broken(format!("member {member} was at {least}, and got {run:?}"))
         })
     }
 
@@ -51,7 +51,7 @@ impl Group {
     pub(super) fn shown(&mut self, known: Offsets, shown: Offsets, wrong: &mut Vec<Violation>) {
         if (0..PARTITIONS).any(|at| shown[at] < known[at]) {
             let what = format!("committed offsets fell from {known:?} to {shown:?}");
-            wrong.push(Rule::WentBack.broken(what));
+            wrong.push(Rule::PositionRises.broken(what));
         }
         (0..PARTITIONS).for_each(|at| self.committed(at, shown[at]));
     }
@@ -73,13 +73,13 @@ impl Group {
             records += due.iter().map(|run| run.count).sum::<u64>();
             if let Some(run) = due.iter().find(|run| !log.holds(run)) {
                 let rule = match ledger.is_aborted(run.round) {
-                    true => Rule::AbortedRead,
-                    false => Rule::Misplaced,
+                    true => Rule::AbortedIsHidden,
+                    false => Rule::ReadIsKept,
                 };
                 wrong.push(rule.broken(format!("it got {run:?}, which the log does not have")));
             }
             if let Some(run) = log.first_missing(start..log.end(), &due) {
-                wrong.push(Rule::Skipped.broken(format!("it never got {run:?}")));
+                wrong.push(Rule::GroupReadsAll.broken(format!("it never got {run:?}")));
             }
         }
         records

@@ -10,13 +10,13 @@
 //! - `cluster health` names the cause in time (`naming`);
 //! - after the way back of the manual it says `ok`, each writer writes to every partition, and
 //!   groups, workers and app read on;
-//! - no promise to the clients is broken (`checker`), except for what a recovery reported as lost.
+//! - no promise to the clients is broken ([`highwater_tests::checker::incremental`]), except for
+//!   what a recovery reported as lost.
 //!
 //! Left out: certificates that expire, and SIGHUP, which ends a broker as a kill does.
 
 mod audit;
 mod changes;
-mod checker;
 mod clients;
 mod copies;
 mod crashes;
@@ -29,6 +29,7 @@ mod load;
 mod naming;
 mod newcomers;
 mod operator;
+mod options;
 mod power_loss;
 mod queue_client;
 mod report;
@@ -38,8 +39,8 @@ mod shortages;
 mod stage;
 mod waits;
 
-use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::process::ExitCode;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use rand::SeedableRng as _;
@@ -47,36 +48,27 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 
 use fault::Fault;
-pub use rust_client::run_client;
+use options::Options;
 use stage::Stage;
 
-/// What to run.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// No fault begins after this time.
-    pub duration: Option<Duration>,
-    /// The run ends once it has checked so many records under so many faults. It fails if the time
-    /// is up before. With both at 0, only the time counts.
-    pub records: u64,
-    /// See `records`.
-    pub faults: u64,
-    /// Three or five.
-    pub brokers: u32,
-    /// Records that all writers together are given each second, while they keep up.
-    pub rate: u64,
-    /// Where `tests/kafka-clients/setup` has installed Java's and librdkafka's clients, if they
-    /// take part.
-    pub kafka_clients: Option<PathBuf>,
-    /// Decides which fault comes when, and to whom.
-    pub seed: u64,
-    /// The program `highwater`.
-    pub highwater: PathBuf,
-    /// The program `broker-under-test`, or `highwater-broker`, whose clock cannot be set.
-    pub broker: PathBuf,
-    /// The program `ordeal`, which also runs the clients in Rust.
-    pub ordeal: PathBuf,
-    /// Only faults whose names contain one of these; all if it is empty.
-    pub only: Vec<String>,
+fn main() -> Result<ExitCode> {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    if let [flag, role] = &words[..]
+        && flag == "--client"
+    {
+        return rust_client::run_client(role).map(|()| ExitCode::FAILURE);
+    }
+    let Some(options) = options::parse(words.into_iter())? else {
+        eprintln!("{}", options::USAGE);
+        return Ok(ExitCode::from(2));
+    };
+    options::build(&options)?;
+    println!("seed {}, {} brokers", options.seed, options.brokers);
+    if run(&options)? {
+        Ok(ExitCode::SUCCESS)
+    } else {
+        Ok(ExitCode::FAILURE)
+    }
 }
 
 /// Runs one fault after the other and reports each. Returns whether all passed; if not, the
@@ -84,7 +76,7 @@ pub struct Options {
 ///
 /// # Errors
 /// When the cluster cannot be set up.
-pub fn run(options: &Options) -> Result<bool> {
+fn run(options: &Options) -> Result<bool> {
     let mut stage = Stage::new(options)?;
     if let Err(error) = stage
         .settle()
@@ -126,10 +118,4 @@ fn suffer_all(stage: &mut Stage, options: &Options) -> Result<()> {
     }
     ensure!(!has_goal, "the time is up before the counts are reached");
     Ok(())
-}
-
-impl Options {
-    fn is_wanted(&self, name: &str) -> bool {
-        self.only.is_empty() || self.only.iter().any(|part| name.contains(part))
-    }
 }

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use highwater_proto::TopicId;
+use highwater_tests::page_cache::{OnDisk, reboot};
+use highwater_tests::workload::places;
 use uuid::Uuid;
 
 use super::stage::{Stage, Suffered};
-use crate::page_cache::{OnDisk, reboot};
-use crate::workload::places;
 
 const TOPIC: &str = "cached";
 /// Records that are produced at a time.

@@ -4,24 +4,28 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::round::{PARTITIONS, Round};
-use super::violation::{Rule, Violation};
+use crate::checker::{Rule, Violation};
 
 /// Records of one round that follow each other, at offsets that do too.
 ///
 /// A record's value is `WRITER ROUND PARTITION INDEX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) partition: usize,
-    pub(crate) offset: u64,
-    pub(crate) count: u64,
-    pub(crate) round: Round,
+pub struct Run {
+    /// The partition that holds the records.
+    pub partition: usize,
+    /// The offset of the first record.
+    pub offset: u64,
+    /// The number of records.
+    pub count: u64,
+    /// The round that sent them.
+    pub round: Round,
     /// That of the first record.
-    pub(crate) index: u64,
+    pub index: u64,
 }
 
 impl Run {
     /// The run that begins with this value. `None` if no writer sends that to the partition.
-    pub(crate) fn parse(partition: usize, offset: u64, count: u64, value: &[u8]) -> Option<Self> {
+    pub fn parse(partition: usize, offset: u64, count: u64, value: &[u8]) -> Option<Self> {
         let (mut numbers, mut at) = ([0_u64; 4], 0);
         for byte in value {
             match byte {
@@ -44,18 +48,18 @@ impl Run {
     }
 
     /// The value of its first record.
-    pub(crate) fn value(&self) -> String {
+    pub fn value(&self) -> String {
         let Round { writer, number } = self.round;
         format!("{writer} {number} {} {}", self.partition, self.index)
     }
 
     /// The offset after its last record.
-    pub(crate) fn end(&self) -> u64 {
+    pub fn end(&self) -> u64 {
         self.offset + self.count
     }
 
     /// Takes in a run that continues it. Whether that one does.
-    pub(crate) fn join(&mut self, next: &Self) -> bool {
+    pub fn join(&mut self, next: &Self) -> bool {
         let continues = next.offset == self.end()
             && next.index == self.index + self.count
             && next.partition == self.partition
@@ -80,16 +84,18 @@ impl Run {
 
 /// What the app computes of a partition's records up to an offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Sum {
+pub struct Sum {
     /// That of the last record in it.
-    pub(crate) offset: u64,
-    pub(crate) count: u64,
+    pub offset: u64,
+    /// The number of records.
+    pub count: u64,
     /// The sum of a number that differs for each record, modulo 2^64.
-    pub(crate) total: u64,
+    pub total: u64,
 }
 
 impl Sum {
-    pub(crate) fn of(run: &Run) -> Self {
+    /// The sum of one run.
+    pub fn of(run: &Run) -> Self {
         let first = (u64::from(run.round.writer) << 56) + (run.round.number << 20) + run.index;
         Self {
             offset: run.end() - 1,
@@ -98,8 +104,9 @@ impl Sum {
         }
     }
 
+    /// Adds the sum of later records.
     #[must_use]
-    pub(crate) fn plus(self, later: Self) -> Self {
+    pub fn plus(self, later: Self) -> Self {
         Self {
             offset: later.offset,
             count: self.count + later.count,
@@ -131,7 +138,7 @@ impl Log {
     pub(super) fn append(&mut self, run: Run) -> Result<(), Violation> {
         if run.offset < self.end() {
             let what = format!("{run:?} was read after offset {}", self.end() - 1);
-            return Err(Rule::WentBack.broken(what));
+            return Err(Rule::Contiguous.broken(what));
         }
         self.runs.insert(run.end(), (run, self.sum));
         self.sum = self.sum.plus(Sum::of(&run));
@@ -143,7 +150,7 @@ impl Log {
     pub(super) fn extend_to(&mut self, end: u64) -> Result<(), Violation> {
         if end < self.end() {
             let what = format!("a high watermark fell from {} to {end}", self.end());
-            return Err(Rule::WentBack.broken(what));
+            return Err(Rule::HighWatermarkRises.broken(what));
         }
         self.offsets.end = end;
         Ok(())
@@ -183,13 +190,13 @@ impl Log {
     /// Checks that a second reading of the offsets gave the same records.
     pub(super) fn compare(&self, offsets: Range<u64>, runs: &[Run]) -> Result<(), Violation> {
         if let Some(run) = runs.iter().find(|run| !self.holds(run)) {
-            return Err(Rule::Misplaced.broken(format!("{run:?} was not there at first")));
+            return Err(Rule::ReadIsKept.broken(format!("{run:?} was not there at first")));
         }
         if let Some(pair) = runs.windows(2).find(|pair| pair[1].offset < pair[0].end()) {
-            return Err(Rule::WentBack.broken(format!("{pair:?} were read in this order")));
+            return Err(Rule::Contiguous.broken(format!("{pair:?} were read in this order")));
         }
         match self.first_missing(offsets, runs) {
-            Some(run) => Err(Rule::Lost.broken(format!("{run:?} was there, and is gone"))),
+            Some(run) => Err(Rule::ReadIsKept.broken(format!("{run:?} was there, and is gone"))),
             None => Ok(()),
         }
     }
@@ -200,7 +207,7 @@ impl Log {
             && before >= sum.offset
         {
             let what = format!("{sum:?} follows the result for offset {before}");
-            return Err(Rule::WrongSum.broken(what));
+            return Err(Rule::SumIsExact.broken(what));
         }
         let holder = self.runs.range(sum.offset + 1..).next();
         let right = holder.and_then(|(_, (run, before))| {
@@ -208,7 +215,7 @@ impl Log {
         });
         match right == Some(sum) {
             true => Ok(()),
-            false => Err(Rule::WrongSum.broken(format!("{sum:?} for {right:?}, at {holder:?}"))),
+            false => Err(Rule::SumIsExact.broken(format!("{sum:?} for {right:?}, at {holder:?}"))),
         }
     }
 }

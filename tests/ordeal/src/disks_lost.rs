@@ -5,9 +5,9 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use highwater_tests::checker::incremental::PARTITIONS;
 use serde_json::Value;
 
-use super::checker::PARTITIONS;
 use super::naming::Named;
 use super::stage::{PATIENCE, Stage, Suffered};
 

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use highwater_tests::checker::incremental::Round;
 
-use super::checker::Round;
 use super::clients::Program;
 use super::load::Load;
 use super::naming::{Cause, Named};

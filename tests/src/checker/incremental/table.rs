@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ledger::{Fate, Ledger};
 use super::round::{Round, TABLE};
-use super::violation::{Rule, Violation};
+use crate::checker::{Rule, Violation};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -43,7 +43,7 @@ impl Table {
         violations: &mut Vec<Violation>,
     ) -> u64 {
         for name in values.keys().filter(|name| !self.0.contains_key(*name)) {
-            violations.push(Rule::Forged.broken(format!("nobody wrote the key {name}")));
+            violations.push(Rule::OnlyWhatWasSent.broken(format!("nobody wrote the key {name}")));
         }
         for (name, key) in &mut self.0 {
             let value = values.get(name).copied();
@@ -53,7 +53,7 @@ impl Table {
             let mut possible = key.stored.iter().chain(&key.unknown).chain(coming);
             if !(possible.any(gives_it) || value.is_none() && key.stored.is_none()) {
                 let what = format!("key {name} has the value {value:?}, of {key:?}");
-                violations.push(Rule::WrongValue.broken(what));
+                violations.push(Rule::KeyHasLastValue.broken(what));
             }
             let stored = key.stored;
             (key.unknown).retain(|round| Some(*round) > stored || gives_it(round));
