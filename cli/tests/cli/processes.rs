@@ -133,15 +133,15 @@ fn a_port_that_is_taken_is_named() {
 #[test]
 fn a_producer_goes_on_when_its_broker_was_killed_and_is_back() {
     const KEYS: usize = 7;
-    const ROUNDS: usize = 4;
     const RECORDS_PER_ROUND: usize = 5_000;
+    let rounds = highwater_kit::quick_or_thorough(2, 4);
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().to_str().unwrap();
     let mut broker = DevBroker::start(&["--data-dir", data, "--listen", "127.0.0.1:0"]);
     let address = broker.address().to_owned();
     run(&address, &["topic", "create", "t", "-p", "3"]);
     let (mut process, mut input) = producer(&address, "t");
-    for round in 0..ROUNDS {
+    for round in 0..rounds {
         for record in 0..RECORDS_PER_ROUND {
             let number = round * RECORDS_PER_ROUND + record;
             writeln!(input, "k{}:{number}", number % KEYS).unwrap();
@@ -163,7 +163,7 @@ fn a_producer_goes_on_when_its_broker_was_killed_and_is_back() {
         numbers[key].push(value.parse().unwrap());
     }
     for (key, numbers) in numbers.iter().enumerate() {
-        let expected: Vec<usize> = (key..ROUNDS * RECORDS_PER_ROUND).step_by(KEYS).collect();
+        let expected: Vec<usize> = (key..rounds * RECORDS_PER_ROUND).step_by(KEYS).collect();
         assert_eq!(*numbers, expected, "key {key}");
     }
 }

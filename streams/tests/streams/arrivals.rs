@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use highwater_kit::setting;
+use highwater_kit::{quick_or_thorough, setting};
 use highwater_streams::aggregate::{count, sum};
 use highwater_streams::{
     App, Pattern, Session, Sliding, Stream, TestDriver, Time, Topic, Tumbling, Windowed, Within, at,
@@ -297,6 +297,11 @@ impl Case {
     }
 }
 
+/// How many random cases to run. Tests with slower cases run a fraction of them.
+pub(crate) fn seed_count() -> u64 {
+    setting("HIGHWATER_STREAMS_SEEDS", quick_or_thorough(90, 450))
+}
+
 fn check(seed: u64) {
     let mut case = Case::new(seed);
     let (app, out) = (App::new("app"), Topic::json("out"));
@@ -321,7 +326,7 @@ fn check(seed: u64) {
 
 #[test]
 fn results_do_not_depend_on_how_or_when_the_input_arrives() {
-    (0..setting("HIGHWATER_STREAMS_SEEDS", 450)).for_each(check);
+    (0..seed_count()).for_each(check);
 }
 
 /// A commit shows only a key's last row, so the fold itself says which events it has put together.
@@ -359,5 +364,5 @@ fn check_expiry(seed: u64) {
 
 #[test]
 fn an_aggregate_never_expires_early_and_with_sorted_events_never_late() {
-    (0..setting("HIGHWATER_STREAMS_SEEDS", 450) / 4).for_each(check_expiry);
+    (0..seed_count() / 4).for_each(check_expiry);
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_kit::setting;
 use highwater_streams::aggregate::sum;
 use highwater_streams::{App, Table, TestDriver, Topic};
 use rand::prelude::*;
@@ -167,7 +166,7 @@ impl Case {
 }
 
 fn seeds() -> std::ops::Range<u64> {
-    0..setting("HIGHWATER_STREAMS_SEEDS", 450) / 6
+    0..crate::arrivals::seed_count() / 6
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use highwater_client::Client;
-use highwater_kit::{PATIENCE, wait_for};
+use highwater_kit::{PATIENCE, quick_or_thorough, wait_for};
 use highwater_proto::v1::groups_service_client::GroupsServiceClient;
 use highwater_proto::{ApiError, Offset, v1};
 use highwater_tests::checker::Circumstances;
@@ -49,8 +49,8 @@ fn a_broker_that_missed_more_than_the_others_keep_catches_up_and_counts() {
     let mut scene = Scene::new();
     let places = scene.topic_with("events", 2, BROKERS, &[("retention.bytes", "131072")]);
     let load = scene.bulk_load(places.clone());
-    // Each is away once, and is needed when another one is gone after that.
-    for away in scene.cluster.numbers() {
+    // The broker that was away is needed when another one is gone after that.
+    for away in 1..=quick_or_thorough(1, BROKERS) {
         wait_for_acks_in(&load, &places, 20);
         scene.cluster.kill(away).unwrap();
         wait_until_all_has_expired(&scene, &load, &places);

@@ -55,7 +55,7 @@ fn nothing_acknowledged_is_lost_or_doubled_in_a_chain_of_faults() {
     let load = scene.load(places.clone());
     let mut random = StdRng::seed_from_u64(8);
     let mut sick = random.random_range(1..=BROKERS);
-    for _ in 0..rounds() {
+    for _ in 0..rounds(2) {
         let fault = FAULTS[random.random_range(0..FAULTS.len())];
         println!("broker {sick} is {fault:?}");
         inflict(&mut scene, fault, sick);

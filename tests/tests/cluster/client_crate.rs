@@ -25,7 +25,7 @@ fn the_client_crate_goes_on_by_itself_when_any_broker_is_killed() {
     let addresses = scene.cluster.addresses();
     let run = ClientRun::start(&scene.runtime, addresses, "events", places).unwrap();
     let mut random = StdRng::seed_from_u64(5);
-    for _ in 0..rounds() {
+    for _ in 0..rounds(1) {
         run.wait_for_acks(random.random_range(100..500)).unwrap();
         let victim = random.random_range(1..=BROKERS);
         scene.cluster.kill(victim).unwrap();

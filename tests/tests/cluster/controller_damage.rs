@@ -76,7 +76,10 @@ fn remove(data_dir: &Path) {
 #[test]
 fn a_damaged_replica_of_the_controller_is_replaced_and_the_data_of_partitions_stays() {
     // On a busy machine, the elections of so many partitions take longer than the default timeout.
-    let patient = setup().set("cluster.election_timeout_ms", 3_000);
+    let patient = setup()
+        .set("cluster.election_timeout_ms", 3_000)
+        // Nothing expires here, and each check visits every partition.
+        .set("upkeep.retention_check_ms", 60_000);
     let mut scene = Scene::steady_with(patient, BROKERS);
     let places = scene.topic("events", 3);
     // Makes the controller's log so long that it has files.
@@ -107,8 +110,8 @@ fn a_damaged_replica_of_the_controller_is_replaced_and_the_data_of_partitions_st
         });
     }
     // Each of the new ones votes: with any of the brokers down the others are a majority of the
-    // controller.
-    for down in 1..=BROKERS {
+    // controller. Two such majorities contain all three.
+    for down in 1..BROKERS {
         scene.cluster.kill(down).unwrap();
         create(
             &scene,

@@ -9,7 +9,7 @@ fn a_frozen_leader_is_replaced_and_acknowledges_nothing_when_it_thaws() {
     let scene = Scene::new();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
-    for _ in 0..rounds().div_ceil(2) {
+    for _ in 0..rounds(1).div_ceil(2) {
         wait_for_acks_in(&load, &places, 20);
         let leader = scene.leader(places[0]);
         scene.cluster.freeze(leader).unwrap();

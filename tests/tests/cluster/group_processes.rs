@@ -245,7 +245,7 @@ fn ten_processes_share_a_topic_whoever_dies_or_freezes() {
     }
     play.produce(RECORDS);
     play.settle();
-    for round in 0..rounds() {
+    for round in 0..rounds(2) {
         let victim = play.members.keys().copied().choose(&mut random).unwrap();
         // A coordinator dies in every other round, before the member does or after it.
         let coordinator = (round % 2 == 0).then(|| play.coordinator());

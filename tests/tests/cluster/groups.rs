@@ -181,7 +181,7 @@ fn every_record_is_processed_whoever_dies_and_no_commit_goes_back() {
     });
     let (mut next, mut produced) = (members.len(), 0);
     let mut offsets = BTreeMap::new();
-    for round in 0..rounds() {
+    for round in 0..rounds(2) {
         let victim = random.random_range(1..=BROKERS);
         runtime.block_on(produce(&producer, 300));
         scene.cluster.kill(victim).unwrap();

@@ -16,7 +16,9 @@ fn nothing_acknowledged_is_lost_or_doubled_when_brokers_are_killed() {
     let places = scene.topic("events", 4);
     let load = scene.load(places.clone());
     let mut random = StdRng::seed_from_u64(1);
-    for _ in 0..rounds() {
+    // A single kill may miss all requests.
+    let kills = rounds(4);
+    for _ in 0..kills {
         load.wait_for_acks(random.random_range(100..800)).unwrap();
         let victim = random.random_range(1..=BROKERS);
         scene.cluster.kill(victim).unwrap();
@@ -26,7 +28,7 @@ fn nothing_acknowledged_is_lost_or_doubled_when_brokers_are_killed() {
     }
     wait_for_acks_in(&load, &places, 10);
     let (summary, _) = load.judge(&calm());
-    assert!(summary.acked > u64::from(rounds()) * 100, "{summary}");
+    assert!(summary.acked > u64::from(kills) * 100, "{summary}");
     assert!(summary.unknown > 0, "no kill hit a request: {summary}");
     assert!(summary.records_read > summary.acked, "{summary}");
 }
@@ -36,7 +38,7 @@ fn all_brokers_killed_at_once_come_back_with_everything() {
     let mut scene = Scene::new();
     let places = scene.topic("events", 4);
     let load = scene.load(places.clone());
-    for _ in 0..rounds() {
+    for _ in 0..rounds(1) {
         wait_for_acks_in(&load, &places, 20);
         for number in scene.cluster.numbers() {
             scene.cluster.kill(number).unwrap();
@@ -82,7 +84,7 @@ fn without_a_majority_nothing_is_acknowledged_until_one_is_back() {
     scene.cluster.kill(2).unwrap();
     scene.cluster.kill(3).unwrap();
     let alone = load.history().note(Ledger::now);
-    for _ in 0..rounds() {
+    for _ in 0..rounds(1) {
         assert!(!is_acknowledged(&scene, probe[0]));
     }
     // What was sent before may have been stored, and is reported late. Writers that do not repeat a

@@ -2,7 +2,7 @@
 
 use highwater_client::{Admin, Moves, Reason, Reassignment};
 use highwater_kit::cluster::Cluster;
-use highwater_kit::wait_for;
+use highwater_kit::{quick_or_thorough, wait_for};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -57,7 +57,7 @@ fn moves_end_whoever_is_killed_meanwhile() {
     let load = scene.load(places.clone());
     let admin = scene.admin();
     let mut random = StdRng::seed_from_u64(7);
-    for round in 0..rounds() {
+    for round in 0..rounds(1) {
         wait_for_acks_in(&load, &places, 20);
         let mut targets = Vec::new();
         let mut moves = Moves::new();
@@ -94,7 +94,7 @@ fn a_cancelled_move_ends_whoever_is_killed_meanwhile() {
     let places = scene.topic(TOPIC, 2);
     let load = scene.load(places.clone());
     let admin = scene.admin();
-    for _ in 0..rounds() {
+    for _ in 0..rounds(1) {
         wait_for_acks_in(&load, &places, 20);
         let before = scene.replicas(&admin, 0);
         let new = (1..=BROKERS).find(|id| !before.contains(id)).unwrap();
@@ -175,7 +175,7 @@ fn a_broker_that_lost_its_disk_is_replaced_under_load() {
     let load = scene.load(places.clone());
     let admin = scene.admin();
     wait_for_acks_in(&load, &places, 20);
-    for lost in [3, 1] {
+    for lost in quick_or_thorough(vec![3], vec![3, 1]) {
         scene.cluster.kill(lost).unwrap();
         std::fs::remove_dir_all(scene.cluster.broker(lost).data_dir()).unwrap();
         wait_for("the broker's death to be known", || {

@@ -63,7 +63,7 @@ fn endure(setup: &Setup, meanwhile: impl Fn(&Scene, &dyn Fn())) {
     let places = scene.topic_with("events", 2, BROKERS, &EVICTING);
     let load = scene.bulk_load(places.clone());
     let go_on = || wait_for_acks_in(&load, &places, 50);
-    for round in 0..rounds() {
+    for round in 0..rounds(2) {
         let victim = round % BROKERS + 1;
         scene.cluster.kill(victim).unwrap();
         go_on();

@@ -9,7 +9,7 @@ fn a_leader_that_is_cut_off_is_replaced_and_acknowledges_nothing_more() {
     let scene = Scene::new();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
-    for _ in 0..rounds().div_ceil(2) {
+    for _ in 0..rounds(1).div_ceil(2) {
         wait_for_acks_in(&load, &places, 20);
         let leader = scene.leader(places[0]);
         scene.cluster.network().isolate(leader);
@@ -25,7 +25,7 @@ fn a_leader_that_is_not_heard_is_replaced() {
     let scene = Scene::new();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
-    for round in 0..rounds().div_ceil(2) {
+    for round in 0..rounds(4).div_ceil(2) {
         wait_for_acks_in(&load, &places, 20);
         let leader = scene.leader(places[0]);
         for other in scene.cluster.numbers().filter(|other| *other != leader) {
@@ -62,7 +62,7 @@ fn broken_connections_and_delays_cost_nothing_but_time() {
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     scene.cluster.network().delay(Duration::from_millis(5));
-    for _ in 0..rounds() {
+    for _ in 0..rounds(1) {
         for (one, other) in [(1, 2), (2, 3), (1, 3)] {
             wait_for_acks_in(&load, &places, 5);
             scene.cluster.network().break_connections(one, other);

@@ -3,8 +3,8 @@
 use highwater_client::{Admin, Client};
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Setup;
-use highwater_kit::setting;
 use highwater_kit::wait_for;
+use highwater_kit::{quick_or_thorough, setting};
 use highwater_proto::TopicId;
 use highwater_tests::checker::Circumstances;
 use highwater_tests::stamp::Place;
@@ -13,8 +13,8 @@ use highwater_tests::workload::router::Router;
 use highwater_tests::workload::{Load, Sizes, places};
 use tokio::runtime::Runtime;
 
-/// Rounds of the tests that do something in a loop, unless the environment says otherwise.
-const DEFAULT_ROUNDS: u32 = 4;
+/// Rounds of the tests that repeat a fault, with `THOROUGH`.
+const THOROUGH_ROUNDS: u32 = 4;
 /// Brokers of the cluster, and replicas of each partition.
 pub(crate) const BROKERS: u32 = 3;
 
@@ -24,9 +24,10 @@ pub(crate) fn setup() -> Setup {
     Setup::new(env!("CARGO_BIN_EXE_broker-under-test")).tiny()
 }
 
-/// How often to do again what the test is about.
-pub(crate) fn rounds() -> u32 {
-    setting("HIGHWATER_TEST_ROUNDS", DEFAULT_ROUNDS)
+/// How often a test repeats its fault. `quick` applies unless the environment asks for more.
+pub(crate) fn rounds(quick: u32) -> u32 {
+    let default = quick_or_thorough(quick, THOROUGH_ROUNDS);
+    setting("HIGHWATER_TEST_ROUNDS", default)
 }
 
 /// A cluster and the runtime of its clients. The test itself runs outside the runtime and may

@@ -79,7 +79,7 @@ fn registrations_race_at_all_brokers_under_kills_and_no_id_names_two_schemas() {
         let wanted = answers.lock().unwrap().len() + 30;
         wait_until("registrations", || answers.lock().unwrap().len() >= wanted);
     };
-    for victim in (0..rounds()).map(|round| 1 + round % BROKERS) {
+    for victim in (0..rounds(BROKERS)).map(|round| 1 + round % BROKERS) {
         wait_for_more();
         scene.cluster.kill(victim).unwrap();
         wait_for_more();

@@ -65,7 +65,7 @@ fn what_was_done_to_topics_stays_done_whichever_broker_is_killed() {
     let mut scene = Scene::new();
     let mut random = StdRng::seed_from_u64(9);
     let mut expected = BTreeSet::new();
-    for round in 0..rounds().div_ceil(2) {
+    for round in 0..rounds(1).div_ceil(2) {
         let victim = random.random_range(1..=BROKERS);
         scene.cluster.kill(victim).unwrap();
         for topic in 0..TOPICS_PER_ROUND {
@@ -102,7 +102,7 @@ fn what_one_broker_acknowledged_another_lists_that_had_not_heard_of_it() {
     let _context = scene.runtime.enter();
     let api = |number| Api::new(scene.cluster.broker(number).address());
     let mut before = BTreeSet::new();
-    for (round, lagging) in (0..rounds()).zip((1..=BROKERS).cycle()) {
+    for (round, lagging) in (0..rounds(1)).zip((1..=BROKERS).cycle()) {
         wait_until_seen(&scene, lagging, &before);
         scene.cluster.network().isolate(lagging);
         let name = format!("topic-{round}");

@@ -204,7 +204,8 @@ impl Workers {
 
 #[test]
 fn no_transfer_is_torn_lost_or_seen_before_its_commit() {
-    check_bank(&mut Workers::start("transfer", &["accounts"]));
+    // The fourth round is the first that cuts a broker off.
+    check_bank(&mut Workers::start("transfer", &["accounts"]), rounds(4));
 }
 
 #[test]
@@ -218,7 +219,7 @@ fn transfers_stay_whole_while_their_records_are_evicted() {
         BROKERS,
         &[("local.retention.ms", "0")],
     );
-    check_bank(&mut Workers::start_in(scene, "transfer"));
+    check_bank(&mut Workers::start_in(scene, "transfer"), rounds(1));
 }
 
 fn assert_balanced(transfers: &BTreeMap<String, Vec<i64>>) {
@@ -230,10 +231,10 @@ fn assert_balanced(transfers: &BTreeMap<String, Vec<i64>>) {
     }
 }
 
-fn check_bank(bank: &mut Workers) {
+fn check_bank(bank: &mut Workers, rounds: u32) {
     // Partitions are read one after the other, so a view may have only half of a new transfer.
     let (mut seen, mut positions) = (BTreeMap::new(), [0; PARTITIONS as usize]);
-    for round in 0..rounds() {
+    for round in 0..rounds {
         bank.round(round, &mut |_| {});
         seen.extend(bank.read_on("accounts", &mut positions));
     }
@@ -257,7 +258,7 @@ fn each_input_record_has_exactly_one_output_record() {
     let mut copiers = Workers::start("copy", &["input", "output"]);
     let mut produced = 0;
     let mut feed = |workers: &Workers| workers.feed(&mut produced);
-    for round in 0..rounds() {
+    for round in 0..rounds(1) {
         if round % 3 == 0 {
             copiers.wait_for_member(0, true);
             copiers.progress(&mut feed);

@@ -14,7 +14,7 @@ fn the_client_crate_delivers_each_record_once_and_in_order_over_kills() {
     let addresses = vec![scene.broker.address()];
     let run = ClientRun::start(&scene.runtime, addresses, "events", places).unwrap();
     let mut random = StdRng::seed_from_u64(5);
-    for _ in 0..rounds() {
+    for _ in 0..rounds(4) {
         run.wait_for_acks(random.random_range(100..1_000)).unwrap();
         scene.broker.kill().unwrap();
         scene.broker.start().unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use highwater_kit::wait_until;
 use highwater_proto::Offset;
 use highwater_tests::checker::FinalLog;
 use highwater_tests::stamp::Place;
@@ -58,16 +59,24 @@ fn nothing_acknowledged_is_lost_or_doubled_by_kills() {
     let topics = Topics::new(&scene);
     let load = scene.load(topics.all()).everything();
     let mut random = StdRng::seed_from_u64(1);
-    for _ in 0..rounds() {
+    let kills = rounds(8);
+    for _ in 0..kills {
         load.wait_for_acks(random.random_range(200..1_500)).unwrap();
         trim(&scene, &load, topics.trimmed[0]);
         load.wait_for_acks(random.random_range(1..200)).unwrap();
         scene.broker.kill().unwrap();
         scene.broker.start().unwrap();
     }
+    // A few rounds may write less than the retention limit.
+    for place in &topics.expiring {
+        wait_until("records to expire", || {
+            load.hurry();
+            scene.call(|| scene.api.earliest(*place)).unwrap() > Offset(0)
+        });
+    }
     load.wait_for_acks(200).unwrap();
     let (summary, finals) = load.judge(&expiring(&topics.expiring));
-    assert!(summary.acked > u64::from(rounds()) * 200, "{summary}");
+    assert!(summary.acked > u64::from(kills) * 200, "{summary}");
     assert!(summary.unknown > 0, "no kill hit a request: {summary}");
     assert!(
         summary.records_read > summary.acked,
@@ -88,7 +97,7 @@ fn kills_during_recovery_lose_nothing() {
     let topics = Topics::new(&scene);
     let load = scene.load(topics.all()).everything();
     let mut random = StdRng::seed_from_u64(2);
-    for _ in 0..rounds() {
+    for _ in 0..rounds(6) {
         load.wait_for_acks(random.random_range(50..500)).unwrap();
         scene.broker.kill().unwrap();
         // Longer and longer, so that every step of a start is hit however fast the machine is.

@@ -1,7 +1,7 @@
 //! A broker, the clients around it and what they saw.
 
 use highwater_kit::process::{Broker, Setup};
-use highwater_kit::setting;
+use highwater_kit::{quick_or_thorough, setting};
 use highwater_proto::TopicId;
 use highwater_tests::checker::Circumstances;
 use highwater_tests::stamp::Place;
@@ -10,17 +10,18 @@ use highwater_tests::workload::router::Router;
 use highwater_tests::workload::{Load, Sizes, patiently, places};
 use tokio::runtime::Runtime;
 
-/// Rounds of the tests that kill in a loop, unless the environment says otherwise.
-const DEFAULT_ROUNDS: u32 = 20;
+/// Rounds of the tests that repeat a fault, with `THOROUGH`.
+const THOROUGH_ROUNDS: u32 = 20;
 
 /// A broker's program of this build.
 pub(crate) fn setup() -> Setup {
     Setup::new(env!("CARGO_BIN_EXE_broker-under-test"))
 }
 
-/// How often to do again what the test is about.
-pub(crate) fn rounds() -> u32 {
-    setting("HIGHWATER_TEST_ROUNDS", DEFAULT_ROUNDS)
+/// How often a test repeats its fault. `quick` applies unless the environment asks for more.
+pub(crate) fn rounds(quick: u32) -> u32 {
+    let default = quick_or_thorough(quick, THOROUGH_ROUNDS);
+    setting("HIGHWATER_TEST_ROUNDS", default)
 }
 
 /// A broker and the runtime of its clients. The test itself runs outside the runtime and may block.

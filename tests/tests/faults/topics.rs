@@ -171,7 +171,7 @@ fn acknowledged_changes_of_topics_survive_kills() {
     );
     let administrator = Administrator::new(scene.api.clone(), done.clone());
     let task = scene.runtime.spawn(administrator.run(stop.clone()));
-    for _ in 0..rounds() {
+    for _ in 0..rounds(12) {
         let wanted = done.load(Ordering::Relaxed) + 15;
         wait_until("15 more changes are done", || {
             task.is_finished() || done.load(Ordering::Relaxed) >= wanted

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crc_fast::{CrcAlgorithm, checksum};
 use highwater_client::{Offset, OffsetCommit, Record, TopicPartition};
-use highwater_kit::setting;
+use highwater_kit::{quick_or_thorough, setting};
 use highwater_streams::{App, Topic};
 use highwater_streams_plan::{UNFINISHED, headers};
 use rand::prelude::*;
@@ -400,7 +400,8 @@ async fn each_record_counts_once(seed: u64) {
 #[tokio::test]
 async fn no_order_of_savepoints_resets_replays_and_restores_loses_or_doubles_a_record() {
     let first = setting("HIGHWATER_SEED", 0);
-    for seed in first..first + setting("HIGHWATER_STREAMS_REPLAYS", 3) {
+    let count = setting("HIGHWATER_STREAMS_REPLAYS", quick_or_thorough(1, 3));
+    for seed in first..first + count {
         each_record_counts_once(seed).await;
     }
 }

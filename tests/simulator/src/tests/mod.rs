@@ -51,9 +51,14 @@ fn clean(seeds: impl IntoIterator<Item = u64, IntoIter: Send>, options: &Options
     counts
 }
 
+/// The simulator cannot use the kit's function for this: the kit needs the whole broker.
+fn is_thorough() -> bool {
+    std::env::var_os("THOROUGH").is_some()
+}
+
 /// Few seeds, or many with `THOROUGH`.
 fn seeds(few: u64, many: u64) -> Range<u64> {
-    0..std::env::var_os("THOROUGH").map_or(few, |_| many)
+    if is_thorough() { 0..many } else { 0..few }
 }
 
 /// Runs further seeds until one has reached the state that `counter` counts.

@@ -88,7 +88,10 @@ fn every_planted_bug_is_found() {
         }
         found.is_none()
     };
-    let missed = Vec::from_iter(FINDERS.into_iter().filter(is_missed));
+    // This tests the simulator and not the broker, so a sample is enough outside of CI.
+    let step = if super::is_thorough() { 1 } else { 8 };
+    let sample = FINDERS.into_iter().step_by(step);
+    let missed: Vec<_> = sample.filter(is_missed).collect();
     assert!(missed.is_empty(), "no seed goes red for {missed:?}");
 }
 

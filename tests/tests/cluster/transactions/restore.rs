@@ -52,7 +52,7 @@ impl Workers {
 
 fn restore_bank(setup: &Setup) {
     let mut bank = Workers::evicting(setup, "transfer", &["accounts"]);
-    (0..rounds().div_ceil(2)).for_each(|round| bank.round(round, &mut |_| {}));
+    (0..rounds(1).div_ceil(2)).for_each(|round| bank.round(round, &mut |_| {}));
     let before = bank.lose_all_disks(setup);
     let restored = bank.read("accounts");
     assert_balanced(&restored);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_client::partition_of_key;
-use highwater_kit::setting;
+use highwater_kit::{quick_or_thorough, setting};
 use rand::prelude::*;
 
 use self::disturber::Disturber;
@@ -180,5 +180,6 @@ fn check(seed: u64) {
 
 #[test]
 fn results_do_not_depend_on_where_passes_end_and_tasks_commit_or_crash() {
-    (0..setting("HIGHWATER_STREAMS_INTERRUPTIONS", 24)).for_each(check);
+    let count = setting("HIGHWATER_STREAMS_INTERRUPTIONS", quick_or_thorough(8, 24));
+    (0..count).for_each(check);
 }

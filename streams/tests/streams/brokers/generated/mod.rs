@@ -16,7 +16,7 @@ use std::time::SystemTime;
 use futures::{StreamExt, stream};
 use highwater_client::{Record, partition_of_key};
 use highwater_commands::embedded::{self, Parser};
-use highwater_kit::{PATIENCE, setting};
+use highwater_kit::{PATIENCE, quick_or_thorough, setting};
 use highwater_streams::{App, Error};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 use rand::prelude::*;
@@ -306,7 +306,7 @@ async fn fault_of(seed: u64) -> Option<String> {
 async fn each_step_gives_what_the_manual_says_after_any_upgrades() {
     let first = setting("HIGHWATER_SEED", u64::MAX);
     let seeds = match (first, setting("HIGHWATER_STREAMS_UPGRADES", 0)) {
-        (u64::MAX, 0) => SEEDS.to_vec(),
+        (u64::MAX, 0) => quick_or_thorough(&SEEDS[..1], &SEEDS[..]).to_vec(),
         (u64::MAX, count) => (0..count).collect(),
         (first, count) => (first..first + count.max(1)).collect(),
     };
