@@ -10,7 +10,7 @@ pub const PATIENCE: Duration = Duration::from_mins(2);
 /// The pause between two looks. It is short at first, so that a passing state is seen, and longer
 /// when things are slow: brokers need the processor meanwhile.
 fn pause(began: Instant) -> Duration {
-    (began.elapsed() / 20).clamp(Duration::from_millis(10), Duration::from_millis(50))
+    (began.elapsed() / 20).clamp(Duration::from_millis(10), Duration::from_millis(150))
 }
 
 /// The output of a future that must end.

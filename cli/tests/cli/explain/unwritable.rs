@@ -10,8 +10,8 @@ use highwater_broker::Broker;
 use highwater_client::{
     Admin, Client, Moves, Reason, Reassignment, Record, TransactionOwner, TransactionState,
 };
-use highwater_kit::PATIENCE;
 use highwater_kit::network::Network;
+use highwater_kit::{PATIENCE, until};
 use highwater_storage::fs::{Fault, FsOperation, SimFs};
 use serde_json::{Value, json};
 
@@ -147,10 +147,12 @@ const TABLE: &[Row] = &[
 async fn all_tools_agree_on_each_way_in_which_a_partition_takes_no_records() {
     for row in TABLE {
         let scene = provoke(row.way).await;
-        let give_up_at = Instant::now() + PATIENCE;
-        while let Err(problem) = row.check(&scene).await {
-            assert!(Instant::now() < give_up_at, "{:?}: {problem}", row.way);
-        }
+        let what = format!("the tools to agree on {:?}", row.way);
+        until(&what, async || {
+            let checked = row.check(&scene).await;
+            checked.inspect_err(|problem| println!("{problem}")).is_ok()
+        })
+        .await;
     }
 }
 

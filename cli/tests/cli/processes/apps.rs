@@ -202,13 +202,11 @@ async fn rows(cluster: &Client, topic: &str) -> String {
 
 /// Waits until all partitions know the outcome of their transactions.
 async fn settle(cluster: &Client) {
-    while !cluster
-        .admin()
-        .open_transactions()
-        .await
-        .unwrap()
-        .is_empty()
-    {}
+    let admin = cluster.admin();
+    highwater_kit::until("all transactions to end", async || {
+        admin.open_transactions().await.unwrap().is_empty()
+    })
+    .await;
 }
 
 /// Copies the topic `name` to `NAME-copy`. The first version fails for values that begin with `!`.

@@ -102,7 +102,7 @@ impl DevBroker {
                 return first.to_owned();
             }
             assert!(Instant::now() < deadline, "no {label}: {log}");
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(10));
         }
     }
 

@@ -118,7 +118,8 @@ async fn a_start_and_a_restore_warn_of_unread_deletes_that_may_have_expired() {
     let deleted = cluster.producer.send(Record::to("in").key("ada")).await;
     deleted.unwrap().await.unwrap();
     cluster.send_to("in", "bob", "rome", at("10:00")).await;
-    in_time(async { while cluster.records("in").await.len() > 1 {} }).await;
+    let is_cleaned = async || cluster.records("in").await.len() <= 1;
+    highwater_kit::until("the delete to expire", is_cleaned).await;
     assert!(run().await.contains(WARNING));
     let restored = attempt(&cluster, &saved.line("restore")).await;
     assert!(restored.failures.is_empty(), "{:?}", restored.failures);

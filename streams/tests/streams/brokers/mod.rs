@@ -218,7 +218,8 @@ impl Cluster {
                     .unwrap()
                     .offset
             };
-            in_time(async { while stable().await < of.end {} }).await;
+            let has_ended = async || stable().await >= of.end;
+            highwater_kit::until("the open transactions to end", has_ended).await;
         }
         let (mut consumer, mut records) = (self.follow(topic).await, Vec::new());
         while let Some(record) = in_time(consumer.next_until_end()).await.unwrap() {
