@@ -54,6 +54,15 @@ pub const KAFKA_LISTENER_PREFIX: &str = "kafka/";
 /// The request header that names a client for quotas and listings. Without it, the user agent does.
 pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 
+/// Makes an `async fn` return a boxed future, so that only its own crate compiles its body.
+///
+/// The body of a plain `async fn` is compiled again in each crate that awaits it. The price of the
+/// box is one allocation for each call, so functions that run for each record do not use it.
+///
+/// The body becomes an `async move` block, which captures only what it uses: an argument that is
+/// merely held, such as a permit, must be bound in the body.
+pub use async_recursion::async_recursion as boxed;
+
 pub use codec::{SizedCodec, SizedEncoder, buffer_settings};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
 pub use finding::FindingReason;

@@ -62,6 +62,7 @@ use highwater_net::Listener;
 use highwater_net::health::{Health, HealthState, Readiness, finding};
 use highwater_net::metrics::Metrics;
 use highwater_proto::FindingReason;
+use highwater_proto::boxed;
 use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
 use start::Running;
@@ -142,6 +143,7 @@ impl Node {
     }
 
     /// Announces this broker's stop and transfers its leaderships, if there are other brokers.
+    #[boxed]
     pub async fn hand_over(&self) {
         let handover = tokio::time::timeout(HANDOVER_LIMIT, self.shards.transfer_all_away());
         let ((), handed_over) = tokio::join!(self.peers.announce_stop(), handover);

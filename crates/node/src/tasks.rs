@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Interval, MissedTickBehavior};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -23,6 +24,8 @@ impl Tasks {
 
     /// Runs `work` until the stop, which cancels it at any await point.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        // Boxed, so that Tokio's task is compiled once, not for each type of work.
+        let work: BoxFuture<'static, ()> = Box::pin(work);
         let stop = self.stop.token().clone();
         self.running.spawn(stop.run_until_cancelled_owned(work));
     }

@@ -19,7 +19,7 @@ use highwater_consensus::Clock;
 use highwater_controller::{Command, Response};
 use highwater_net::access::{Authorizer, Caller, Permission, Resource};
 use highwater_net::audit::{Audit, Event};
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -53,6 +53,7 @@ pub struct AccessControl {
 
 impl AccessControl {
     /// One user or all, without their keys and without expired passwords.
+    #[boxed]
     pub async fn users(&self, caller: &Caller, name: Option<&str>) -> Result<Vec<User>, ApiError> {
         let policy = self.read(caller, Permission::Describe, name).await?;
         let now_ms = self.clock.now_ms();
@@ -63,6 +64,7 @@ impl AccessControl {
 
     /// The same with all verifiers and keys, for a copy in another cluster. Passwords can be
     /// guessed from them, so only administrators get them, whatever rules and modes allow.
+    #[boxed]
     pub async fn users_with_keys(
         &self,
         caller: &Caller,
@@ -81,6 +83,7 @@ impl AccessControl {
     }
 
     /// The rules that a filter selects.
+    #[boxed]
     pub async fn rules(&self, caller: &Caller, filter: &RuleFilter) -> Result<Vec<Rule>, ApiError> {
         let about = filter
             .principal
@@ -91,6 +94,7 @@ impl AccessControl {
     }
 
     /// All quotas, or those that name `user` or the default user.
+    #[boxed]
     pub async fn quotas(
         &self,
         caller: &Caller,
@@ -106,12 +110,13 @@ impl AccessControl {
 
     /// Whether `subject` may do something, and why. A caller that asks about itself is judged by
     /// its own login.
-    pub async fn explain(
-        &self,
+    #[boxed]
+    pub async fn explain<'a>(
+        &'a self,
         caller: &Caller,
         mut subject: Login,
         permission: Permission,
-        resource: Resource<'_>,
+        resource: Resource<'a>,
     ) -> Result<Explanation, ApiError> {
         let own = caller.login();
         let is_own = subject.principal == own.principal && subject.groups.is_empty();
@@ -135,6 +140,7 @@ impl AccessControl {
     ///
     /// # Errors
     /// The caller lacks permission, the change is invalid, or the controller fails.
+    #[boxed]
     pub async fn alter(
         &self,
         caller: &Caller,
@@ -155,12 +161,14 @@ impl AccessControl {
     ///
     /// # Errors
     /// `SESSION_EXPIRED` if that ends the caller's password, and those of the controller.
+    #[boxed]
     pub async fn confirm_login(&self, caller: &Caller) -> Result<Arc<Policy>, ApiError> {
         await_newest(&self.controller, caller).await
     }
 
     /// As [`alter`](Self::alter), for each change of a request, with the policy from
     /// [`confirm_login`](Self::confirm_login). One of them may replace the caller's own password.
+    #[boxed]
     pub async fn alter_confirmed(
         &self,
         caller: &Caller,
@@ -255,6 +263,7 @@ impl AccessControl {
     }
 
     /// Creates an administrator, unless the cluster has ever had a user.
+    #[boxed]
     pub async fn create_first_admin(
         &self,
         name: &str,

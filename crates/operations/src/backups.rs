@@ -22,7 +22,7 @@ use highwater_net::audit::audited;
 use highwater_proto::description::{
     BackupStatus, LostRecords, Point, Release, RestoreProgress, VerifiedPoint,
 };
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_remote::Bucket;
 use tracing::warn;
 use uuid::Uuid;
@@ -62,6 +62,7 @@ struct Verification {
 impl Backups {
     /// # Errors
     /// The caller lacks permission.
+    #[boxed]
     pub async fn status(&self, caller: &Caller) -> Result<BackupStatus, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         self.controller.catch_up().await;
@@ -104,6 +105,7 @@ impl Backups {
     ///
     /// # Errors
     /// `BROKER_NOT_AVAILABLE` if the bucket cannot be read.
+    #[boxed]
     pub async fn points(
         &self,
         caller: &Caller,
@@ -153,6 +155,7 @@ impl Backups {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if the cluster takes no points.
+    #[boxed]
     pub async fn request_point(&self, caller: &Caller) -> Result<u64, ApiError> {
         let image = self.admit(caller).await?;
         let by_default = self.config.remote.enable_by_default;
@@ -251,6 +254,7 @@ impl Backups {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if there is nothing to release, or the other cluster still runs.
+    #[boxed]
     pub async fn release(&self, caller: &Caller, validate_only: bool) -> Result<Release, ApiError> {
         let image = self.admit(caller).await?;
         let hold = image.backup().hold.as_ref().map(|hold| hold.cause);

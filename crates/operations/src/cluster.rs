@@ -17,7 +17,7 @@ use highwater_net::clients::Clients;
 use highwater_net::health::{Health, HealthFinding, HealthState, finding};
 use highwater_net::recent_log::RecentLog;
 use highwater_proto::description::{BrokerStatus, ClusterDescription, MissingBroker};
-use highwater_proto::{ApiError, BrokerId, FindingReason, Reason};
+use highwater_proto::{ApiError, BrokerId, FindingReason, Reason, boxed};
 use highwater_storage::SlowLog;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
@@ -56,6 +56,7 @@ impl Cluster {
     /// acknowledged before the call.
     ///
     /// # Errors `LIMIT_EXCEEDED`; those of the controller if it is asked.
+    #[boxed]
     pub async fn metadata(
         &self,
         caller: &Caller,
@@ -184,6 +185,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The caller lacks permission; `INVALID_REQUEST` unless they are brokers of the cluster.
+    #[boxed]
     pub async fn check_stop(
         &self,
         caller: &Caller,
@@ -267,6 +269,7 @@ impl MetadataWatch {
     ///
     /// # Errors
     /// `SHUTTING_DOWN` when the broker stops.
+    #[boxed]
     pub async fn next(&mut self) -> Result<ClusterMetadata, ApiError> {
         // Subscribe before reading, so that no change is missed.
         let mut reconciled = self.reconciled.clone();

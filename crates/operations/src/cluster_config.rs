@@ -4,7 +4,7 @@ use highwater_config::{ValueInForce, live_key};
 use highwater_controller::{Command, LATEST_FEATURE_LEVEL};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Event, audited};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_topic::config_keys::Overrides;
 
 use super::Cluster;
@@ -16,6 +16,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The caller lacks permission.
+    #[boxed]
     pub async fn describe_config(&self, caller: &Caller) -> Result<Vec<ValueInForce>, ApiError> {
         caller.may(Permission::DescribeConfigs, Resource::Cluster)?;
         self.controller.catch_up().await;
@@ -26,6 +27,7 @@ impl Cluster {
     ///
     /// # Errors
     /// `INVALID_CONFIG` names the key.
+    #[boxed]
     pub async fn alter_config(
         &self,
         caller: &Caller,
@@ -67,6 +69,7 @@ impl Cluster {
     ///
     /// # Errors
     /// `UNSUPPORTED` names a broker that must be upgraded first.
+    #[boxed]
     pub async fn upgrade(&self, caller: &Caller) -> Result<u32, ApiError> {
         confirm(
             &self.controller,

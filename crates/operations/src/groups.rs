@@ -31,7 +31,7 @@ pub use highwater_controller::OFFSETS_TOPIC;
 use highwater_coordinator::{self as coordinator, Command, Dialect, HeartbeatKind, Subscription};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, TopicId, TopicIdPartition, boxed};
 pub(crate) use intake::member_id;
 pub use intake::{client_host, is_about_regex};
 pub use share_members::{ShareDialect, ShareHeartbeat, ShareMembership};
@@ -144,6 +144,7 @@ impl Groups {
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while the caller can reach no coordinator.
+    #[boxed]
     pub async fn coordinator(
         &self,
         caller: &Caller,
@@ -174,10 +175,11 @@ impl Groups {
     ///
     /// # Errors
     /// The request is invalid, or the coordinator rejects it.
-    pub async fn heartbeat(
-        &self,
+    #[boxed]
+    pub async fn heartbeat<'a>(
+        &'a self,
         caller: &Caller,
-        beat: Heartbeat<'_>,
+        beat: Heartbeat<'a>,
     ) -> Result<Membership, ApiError> {
         let coordinators = &self.coordinators;
         let group = allowed(caller, beat.group, Permission::Read)?;
@@ -270,11 +272,12 @@ impl Groups {
     /// # Errors
     /// For the request as a whole: a partition that it names twice, and what the coordinator
     /// refuses.
-    pub async fn commit(
-        &self,
+    #[boxed]
+    pub async fn commit<'a>(
+        &'a self,
         caller: &Caller,
-        asker: Asker<'_>,
-        offsets: Vec<OffsetToCommit<'_>>,
+        asker: Asker<'a>,
+        offsets: Vec<OffsetToCommit<'a>>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let coordinators = &self.coordinators;
         let (commit, mut items) = self.native_commit(caller, asker, offsets)?;

@@ -9,6 +9,7 @@ use highwater_machines::unknown_topic;
 use highwater_net::access::{Caller, QuotaKind};
 use highwater_net::budget::Charge;
 use highwater_proto::ApiError;
+use highwater_proto::boxed;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -82,6 +83,7 @@ impl Reader {
     }
 
     /// As [`poll`](Self::poll). `None` if `interruption` ends while it sleeps.
+    #[boxed]
     pub async fn poll_until(
         &self,
         readers: &[Result<PartitionReader, ApiError>],

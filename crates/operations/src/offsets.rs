@@ -9,7 +9,7 @@ use highwater_cluster::api_error;
 use highwater_machines::{HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission};
 use highwater_partition::{PartitionLog, ReadError, RecordTime, SearchError, TierError};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_storage::{Offset, Term};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -81,10 +81,11 @@ impl Reader {
     /// # Errors
     /// Those of `named::partition`, `position::leader_term` and `position::check_not_replaced`;
     /// `INVALID_REQUEST` for an invalid timestamp.
-    pub async fn find_offset(
-        &self,
+    #[boxed]
+    pub async fn find_offset<'a>(
+        &'a self,
         caller: &Caller,
-        partition: PartitionName<'_>,
+        partition: PartitionName<'a>,
         known_epoch: Option<u64>,
         at: OffsetAt,
         isolation: Isolation,

@@ -23,7 +23,7 @@ use highwater_machines::{HostedPartition, PartitionName, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
 use highwater_proto::description::{CopyProgress, OngoingMove, PlannedMove};
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, boxed};
 pub use partition::Election;
 use tokio::time::Instant;
 use tracing::info;
@@ -46,6 +46,7 @@ impl Placement {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn move_replicas(
         &self,
         caller: &Caller,
@@ -67,6 +68,7 @@ impl Placement {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn set_replication_factor(
         &self,
         caller: &Caller,
@@ -81,6 +83,7 @@ impl Placement {
     ///
     /// # Errors
     /// `INVALID_REQUEST` for a partition without its topic; what the controller refuses.
+    #[boxed]
     pub async fn cancel_moves(
         &self,
         caller: &Caller,
@@ -107,6 +110,7 @@ impl Placement {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn cancel_decommission(
         &self,
         caller: &Caller,
@@ -121,6 +125,7 @@ impl Placement {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn allow_replacement(
         &self,
         caller: &Caller,
@@ -142,6 +147,7 @@ impl Placement {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller unless `as_known_here` is set.
+    #[boxed]
     pub async fn moves(
         &self,
         caller: &Caller,
@@ -173,10 +179,11 @@ impl Placement {
     /// # Errors
     /// Those of [`Partitions::find`]; `NOT_LEADER_OR_FOLLOWER`, `INVALID_REPLICA_ASSIGNMENT`,
     /// `NOT_ENOUGH_REPLICAS`, `REQUEST_TIMED_OUT`.
-    pub async fn transfer_leader(
-        &self,
+    #[boxed]
+    pub async fn transfer_leader<'a>(
+        &'a self,
         caller: &Caller,
-        partition: PartitionName<'_>,
+        partition: PartitionName<'a>,
         to: Option<BrokerId>,
     ) -> Result<(), ApiError> {
         may_alter(caller)?;

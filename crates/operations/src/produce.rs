@@ -19,7 +19,7 @@ use highwater_net::budget::Charge;
 use highwater_net::metrics::Metrics;
 use highwater_partition::{self as partition, PartitionRole};
 use highwater_proto::transaction::Producer;
-use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, batch};
+use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, batch, boxed};
 use highwater_storage::Offset;
 use highwater_storage::mutex::lock;
 use highwater_topic::TopicConfig;
@@ -219,6 +219,7 @@ impl Appender {
     ///
     /// # Errors
     /// The controller's error, if more ids had to be allocated.
+    #[boxed]
     pub async fn init_producer(&self, caller: &Caller) -> Result<Producer, ApiError> {
         caller.may_get_producer_id()?;
         Ok(Producer::new(self.producer_ids.next().await?.0, 0))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_net::access::{Caller, Permission, Resource};
-use highwater_proto::{ApiError, BrokerId};
+use highwater_proto::{ApiError, BrokerId, boxed};
 use uuid::Uuid;
 
 use super::Cluster;
@@ -34,6 +34,7 @@ impl Cluster {
     ///
     /// # Errors
     /// Missing permission; `NOT_CONTROLLER` if there is no active controller.
+    #[boxed]
     pub async fn quorum(&self, caller: &Caller) -> Result<Quorum, ApiError> {
         caller.may(Permission::Describe, Resource::Cluster)?;
         let quorum = self.controller.quorum().await?;

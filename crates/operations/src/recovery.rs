@@ -19,7 +19,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
 use highwater_partition::PartitionRole;
 use highwater_proto::election::Standing;
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, boxed};
 pub use remaining::RemainingReplica;
 use tracing::warn;
 pub use transactions::{Fate, InterruptedTransaction};
@@ -88,6 +88,7 @@ impl Recovery {
     ///
     /// # Errors
     /// `LIMIT_EXCEEDED`.
+    #[boxed]
     pub async fn leaderless(
         &self,
         caller: &Caller,
@@ -117,6 +118,7 @@ impl Recovery {
     /// # Errors
     /// `INVALID_REQUEST`, `POLICY_VIOLATION` if the partition has a leader or the other replicas
     /// are not lost, and what the controller refuses.
+    #[boxed]
     pub async fn recover(
         &self,
         caller: &Caller,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::audit::{Change, Event};
 use highwater_proto::ApiError;
+use highwater_proto::boxed;
 use highwater_registry::{Decider, Decision, Error, Missing, Registry};
 pub use highwater_registry::{Registration, SettingsChange};
 use highwater_schema::{Definition, Mode, Registered, SchemaId, Settings, Version};
@@ -47,6 +48,7 @@ pub struct DescribedSchema {
 
 impl Schemas {
     /// Adds a schema to a subject, unless it is there.
+    #[boxed]
     pub async fn register(
         &self,
         caller: &Caller,
@@ -87,6 +89,7 @@ impl Schemas {
     }
 
     /// The version of a subject that has a schema.
+    #[boxed]
     pub async fn find(
         &self,
         caller: &Caller,
@@ -103,6 +106,7 @@ impl Schemas {
     }
 
     /// What keeps a schema from following a version of a subject, or from being registered.
+    #[boxed]
     pub async fn check(
         &self,
         caller: &Caller,
@@ -119,6 +123,7 @@ impl Schemas {
     }
 
     /// A schema by its id. One that is known here needs no leader.
+    #[boxed]
     pub async fn schema(
         &self,
         caller: &Caller,
@@ -177,6 +182,7 @@ impl Schemas {
     }
 
     /// The versions of a subject; without a name, of all that the caller may describe.
+    #[boxed]
     pub async fn versions(
         &self,
         caller: &Caller,
@@ -200,6 +206,7 @@ impl Schemas {
     }
 
     /// Deletes one version of a subject or all, and returns their numbers.
+    #[boxed]
     pub async fn delete(
         &self,
         caller: &Caller,
@@ -222,6 +229,7 @@ impl Schemas {
     }
 
     /// What a subject sets itself, and what holds for it. Anybody may know those of the registry.
+    #[boxed]
     pub async fn settings(
         &self,
         caller: &Caller,
@@ -238,6 +246,7 @@ impl Schemas {
     }
 
     /// Changes the settings of a subject or of the registry.
+    #[boxed]
     pub async fn alter(&self, caller: &Caller, change: SettingsChange) -> Result<(), ApiError> {
         let check = || match change.subject.is_empty() || change.set.mode == Some(Mode::Import) {
             true => caller.may(Permission::Alter, Resource::Cluster),
@@ -252,6 +261,7 @@ impl Schemas {
     }
 
     /// Ends an import whose source is lost. Returns the id above which new schemas get theirs.
+    #[boxed]
     pub async fn finish_import(&self, caller: &Caller) -> Result<u32, ApiError> {
         let controller = self.0.controller();
         confirm(controller, caller, Permission::Alter, Resource::Cluster).await?;

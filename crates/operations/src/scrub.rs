@@ -11,7 +11,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::metrics;
 use highwater_partition::PartitionRole;
 use highwater_proto::description::DamagedRange;
-use highwater_proto::{ApiError, PartitionIndex, Reason};
+use highwater_proto::{ApiError, PartitionIndex, Reason, boxed};
 use highwater_storage::{LogId, LogReader, Offset, RaftIndex};
 
 /// How long one call reads, far below the time limit of any client.
@@ -42,6 +42,7 @@ impl Scrubbing {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, `INVALID_REQUEST`; `BROKER_NOT_AVAILABLE` if a file cannot be
     /// opened.
+    #[boxed]
     pub async fn scrub(
         &self,
         caller: &Caller,

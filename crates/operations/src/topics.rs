@@ -23,7 +23,7 @@ use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::audit::{Event, audited};
 use highwater_net::health::Health;
 use highwater_proto::description::FinalBackup;
-use highwater_proto::{ApiError, BrokerId, TopicId};
+use highwater_proto::{ApiError, BrokerId, TopicId, boxed};
 use highwater_topic::TopicConfig;
 use highwater_topic::config_keys::{Configuration, Overrides};
 use tokio::sync::watch;
@@ -86,6 +86,7 @@ impl Topics {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn create(&self, caller: &Caller, topic: NewTopic) -> Result<CreatedTopic, ApiError> {
         let may = || caller.may_for_whole_topic(Permission::Create, &topic.name);
         confirm_by(&self.controller, caller, may).await?;
@@ -152,6 +153,7 @@ impl Topics {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn alter(
         &self,
         caller: &Caller,
@@ -201,6 +203,7 @@ impl Topics {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn delete(
         &self,
         caller: &Caller,
@@ -275,6 +278,7 @@ impl Topics {
     ///
     /// # Errors
     /// What the controller refuses.
+    #[boxed]
     pub async fn add_partitions(
         &self,
         caller: &Caller,

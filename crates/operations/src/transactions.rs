@@ -22,7 +22,7 @@ use highwater_machines::PartitionName;
 use highwater_net::access::{Caller, Permission};
 use highwater_net::audit::audited;
 use highwater_proto::transaction::{Outcome, Producer};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 pub(crate) use owner::Enlistment;
 pub use owner::{OwnerName, TransactionName};
 
@@ -57,6 +57,7 @@ impl Transactions {
     ///
     /// # Errors
     /// As [`Groups::coordinator`].
+    #[boxed]
     pub async fn coordinator(&self, caller: &Caller, id: &str) -> Result<BrokerMetadata, ApiError> {
         let owner = OwnerName::Id(id).allowed(caller, Permission::Describe)?;
         self.groups.coordinating_broker(caller, owner.name()).await
@@ -68,10 +69,11 @@ impl Transactions {
     /// # Errors
     /// `INVALID_TRANSACTION_TIMEOUT`; `UNSUPPORTED` while a broker is too old; what the coordinator
     /// refuses.
-    pub async fn init(
-        &self,
+    #[boxed]
+    pub async fn init<'a>(
+        &'a self,
         caller: &Caller,
-        owner: OwnerName<'_>,
+        owner: OwnerName<'a>,
         new: NewProducer,
     ) -> Result<Producer, ApiError> {
         let owner = self.own(caller, owner)?;
@@ -101,10 +103,11 @@ impl Transactions {
     ///
     /// # Errors
     /// Too many partitions; what the coordinator refuses.
-    pub async fn add_partitions(
-        &self,
+    #[boxed]
+    pub async fn add_partitions<'a>(
+        &'a self,
         caller: &Caller,
-        name: TransactionName<'_>,
+        name: TransactionName<'a>,
         named: &[PartitionName<'_>],
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let owner = self.own(caller, name.owner)?;
@@ -132,10 +135,11 @@ impl Transactions {
     ///
     /// # Errors
     /// What the coordinator refuses.
-    pub async fn add_group(
-        &self,
+    #[boxed]
+    pub async fn add_group<'a>(
+        &'a self,
         caller: &Caller,
-        name: TransactionName<'_>,
+        name: TransactionName<'a>,
         group: &str,
     ) -> Result<(), ApiError> {
         let owner = self.own(caller, name.owner)?;
@@ -149,10 +153,11 @@ impl Transactions {
     ///
     /// # Errors
     /// For the request as a whole: missing permission, a negative offset, too many offsets.
-    pub async fn stage_offsets(
-        &self,
+    #[boxed]
+    pub async fn stage_offsets<'a>(
+        &'a self,
         caller: &Caller,
-        name: TransactionName<'_>,
+        name: TransactionName<'a>,
         group: &str,
         (identity, generation): (Identity, i32),
         changes: &[OffsetChange<'_>],
@@ -208,10 +213,11 @@ impl Transactions {
     ///
     /// # Errors
     /// What the coordinator refuses.
-    pub async fn end(
-        &self,
+    #[boxed]
+    pub async fn end<'a>(
+        &'a self,
         caller: &Caller,
-        name: TransactionName<'_>,
+        name: TransactionName<'a>,
         outcome: Outcome,
     ) -> Result<Producer, ApiError> {
         let owner = self.own(caller, name.owner)?;

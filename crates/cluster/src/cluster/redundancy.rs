@@ -7,6 +7,7 @@ use highwater_controller::{CONTROLLER_GROUP, Partition, ReplicaAssignment};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
 use highwater_proto::BrokerId;
+use highwater_proto::boxed;
 use highwater_proto::election::PATIENCE;
 
 use super::partitions::{Partitions, UnderReplicated};
@@ -49,6 +50,7 @@ enum Risk {
 
 impl Partitions {
     /// Judges by redundancy alone whether these brokers may stop now.
+    #[boxed]
     pub async fn check_stop(&self, stopping: &BTreeSet<BrokerId>, peers: &Peers) -> StopCheck {
         let mut there = peers.confirmed_up().await;
         there.insert(self.me());

@@ -9,7 +9,7 @@ use highwater_coordinator::transaction::{Action, Command, Owner, Transaction};
 use highwater_machines::HostedCoordinator;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::{Marker, Outcome};
-use highwater_proto::{ApiError, TopicIdPartition};
+use highwater_proto::{ApiError, TopicIdPartition, boxed};
 use tracing::debug;
 use wire::take_step_request::Step;
 
@@ -35,6 +35,7 @@ impl TransactionSteps {
 
     /// Finds the outcome of a parallel commit: whether all of its batches are stored. Tries until
     /// it is known.
+    #[boxed]
     pub async fn probe(&self, transaction: &Transaction) -> Outcome {
         let abort = Some(transaction.marker(Outcome::Abort).into());
         let mut probes = FuturesUnordered::new();

@@ -6,7 +6,7 @@ use highwater_coordinator::transaction::{
     Action, Answer, Command, Losses, Owner, Phase, Transaction,
 };
 use highwater_machines::HostedCoordinator;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use tracing::warn;
 
 use super::{TransactionSteps, ask_about_transaction};
@@ -29,6 +29,7 @@ impl TransactionSteps {
     ///
     /// # Errors
     /// Why the coordinator does not answer.
+    #[boxed]
     pub async fn review(
         &self,
         coordinator: &HostedCoordinator,
@@ -46,6 +47,7 @@ impl TransactionSteps {
     ///
     /// # Errors
     /// As [`review`](Self::review); `CONCURRENT_TRANSACTIONS` while it may have missed a recovery.
+    #[boxed]
     pub async fn review_for_commit(
         &self,
         coordinator: &HostedCoordinator,

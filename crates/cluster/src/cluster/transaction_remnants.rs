@@ -14,7 +14,7 @@ use highwater_machines::{HostedCoordinator, HostedPartition, transactions_after}
 use highwater_partition::{self as partition, OpenTransaction, ReplayedTransactions};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
-use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition, boxed};
 use highwater_storage::Frame;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
@@ -41,6 +41,7 @@ pub struct Traces {
 
 impl TransactionSteps {
     /// Takes a step at every coordinator, also if one fails.
+    #[boxed]
     pub async fn at_all_coordinators(
         &self,
         step: Step,
@@ -63,6 +64,7 @@ impl TransactionSteps {
     }
 
     /// Asks all coordinators about remnants.
+    #[boxed]
     pub async fn trace(&self, remnants: &[Remnant]) -> Traces {
         let (mut found, mut failures) = (Vec::new(), Vec::new());
         for some in remnants.chunks(MAX_QUESTIONS) {
@@ -135,6 +137,7 @@ impl TransactionSteps {
 
     /// Commits the open transactions of a partition that is led here whose marker was lost, and
     /// returns the others with what is known of them.
+    #[boxed]
     pub async fn commit_orphans(
         &self,
         here: &HostedPartition,
@@ -156,6 +159,7 @@ impl TransactionSteps {
     }
 
     /// The same for offsets that are staged at a coordinator.
+    #[boxed]
     pub async fn commit_staged_orphans(
         &self,
         coordinator: &HostedCoordinator,
@@ -198,6 +202,7 @@ impl TransactionSteps {
 
 /// The transactions of a replica of a partition; `None` if it does not run. `with_tail` includes
 /// the entries that it has not applied, as a recovery does.
+#[boxed]
 pub async fn replay(here: &HostedPartition, with_tail: bool) -> Option<ReplayedTransactions> {
     let (snapshot, reads) = snapshot_and_tail(here, with_tail).await?;
     let replaying = move || ReplayedTransactions::new(&snapshot, reads.flatten());

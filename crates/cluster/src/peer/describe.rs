@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{DescribeRequest, DescribeResponse};
-use highwater_proto::{ApiError, BrokerId};
+use highwater_proto::{ApiError, BrokerId, boxed};
 use uuid::Uuid;
 
 use super::Peers;
 
 /// A broker's description of itself and of this broker; `None` if a different broker answers, or
 /// one of another cluster.
+#[boxed]
 pub async fn describe(
     peers: &Peers,
     broker: BrokerId,

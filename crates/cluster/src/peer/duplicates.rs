@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{DescribeRequest, DescribeResponse};
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 use highwater_storage::mutex::lock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -206,6 +206,7 @@ impl Peers {
 
     /// Asks the process at an address of `broker` who it is, which changes nothing there. `None` if
     /// the call fails.
+    #[boxed]
     pub async fn describe_at(
         &self,
         broker: BrokerId,

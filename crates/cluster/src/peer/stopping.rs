@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use highwater_proto::BrokerId;
+use highwater_proto::boxed;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
@@ -20,6 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl Peers {
     /// Tells the other brokers that this one is about to stop, and waits until they know. That
     /// takes a heartbeat in each direction. Only the first call waits.
+    #[boxed]
     pub async fn announce_stop(&self) {
         if self.shared.is_stopping.swap(true, Ordering::Relaxed) {
             return;

@@ -10,7 +10,7 @@ use highwater_auth::scram::Hash;
 use highwater_config::{AuthMethod, Config};
 use highwater_consensus::Clock;
 use highwater_controller::ClusterView;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_storage::mutex::lock;
 use rustls::pki_types::CertificateDer;
 
@@ -130,6 +130,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// `AUTHENTICATION_FAILED` for a certificate without a user who may log in.
+    #[boxed]
     pub async fn by_connection(&self, origin: &Origin) -> Result<Option<Arc<Session>>, ApiError> {
         let (method, identity) = match (origin.address, &origin.certificate) {
             (None, _) => (Method::Local, Identity::user(LOCAL_USER)),

@@ -8,6 +8,7 @@ use highwater_auth::scram::{self, ClientFirst, Hash};
 use highwater_auth::{Mechanism, Secret, sasl};
 use highwater_config::AuthMethod;
 use highwater_proto::ApiError;
+use highwater_proto::boxed;
 
 use super::authenticator::Authenticator;
 use super::failures::Failure;
@@ -56,6 +57,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// `AUTHENTICATION_FAILED`, or a retriable error if the credential cannot be checked now.
+    #[boxed]
     pub async fn step(
         &self,
         origin: &Origin,

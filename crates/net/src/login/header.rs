@@ -8,6 +8,7 @@ use highwater_auth::sasl::strip_scheme;
 use highwater_auth::scram::Hash;
 use highwater_auth::{Malformed, Mechanism, Secret};
 use highwater_proto::ApiError;
+use highwater_proto::boxed;
 use highwater_storage::mutex::lock;
 
 use super::authenticator::Authenticator;
@@ -67,6 +68,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// `SESSION_EXPIRED` for a session token, and otherwise as [`step`](Self::step).
+    #[boxed]
     pub async fn by_header(
         &self,
         origin: &Origin,

@@ -10,7 +10,7 @@ use highwater_controller::{ClusterImage, Feature, Topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_proto::description::Pruning;
-use highwater_proto::{ApiError, TopicId};
+use highwater_proto::{ApiError, TopicId, boxed};
 use uuid::Uuid;
 
 use super::{Backups, of_bucket, refused};
@@ -22,6 +22,7 @@ impl Backups {
     /// # Errors
     /// `POLICY_VIOLATION` if the cluster has no backup; `BROKER_NOT_AVAILABLE` if the bucket cannot
     /// be written.
+    #[boxed]
     pub async fn reset(&self, caller: &Caller, validate_only: bool) -> Result<u64, ApiError> {
         let image = self.admit(caller).await?;
         check_backup(&image)?;
@@ -48,6 +49,7 @@ impl Backups {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` during a hold and without an exact point; as [`points`](Self::points).
+    #[boxed]
     pub async fn prune(&self, caller: &Caller, validate_only: bool) -> Result<Pruning, ApiError> {
         let image = self.admit(caller).await?;
         check_backup(&image)?;

@@ -3,7 +3,7 @@
 use highwater_backup::{Error, Objects, Root};
 use highwater_net::access::Caller;
 use highwater_proto::description::{Point, TopicInPoint};
-use highwater_proto::{ApiError, TopicId};
+use highwater_proto::{ApiError, TopicId, boxed};
 use uuid::Uuid;
 
 use super::{Backups, describe_point, of_bucket};
@@ -21,6 +21,7 @@ impl Backups {
     ///
     /// # Errors
     /// As [`points`](Self::points).
+    #[boxed]
     pub async fn points_with_topic(
         &self,
         caller: &Caller,

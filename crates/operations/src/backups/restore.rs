@@ -11,7 +11,7 @@ use highwater_controller::{ClusterImage, Feature, SCHEMAS_TOPIC, Topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_proto::description::{RestorePlan, RestoredTopic};
-use highwater_proto::{ApiError, Reason, TopicId};
+use highwater_proto::{ApiError, Reason, TopicId, boxed};
 use highwater_remote::Bucket;
 use highwater_topic::TopicConfig;
 use highwater_topic::config_keys::{self, OWNER, Overrides};
@@ -43,6 +43,7 @@ impl Backups {
     /// # Errors
     /// `POLICY_VIOLATION` says why it cannot be made; those of creating a topic, and of
     /// [`points`](Self::points).
+    #[boxed]
     pub async fn restore(&self, caller: &Caller, asked: Restore) -> Result<RestorePlan, ApiError> {
         let image = self.admit(caller).await?;
         asked.check(&image)?;

@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use highwater_cluster::{MAX_QUESTIONS, measure_lags, measure_lags_on};
 use highwater_coordinator::{self as coordinator, Command};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, lag};
+use highwater_proto::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, boxed, lag};
 use tokio::sync::Mutex;
 
 use super::Coordinators;
@@ -62,6 +62,7 @@ impl GroupLags {
     }
 
     /// The groups now.
+    #[boxed]
     pub async fn measure(&self) -> MeasuredGroups {
         let _turn = self.turn.lock().await;
         self.coordinators.measure_group_lags().await

@@ -7,7 +7,7 @@ use highwater_cluster::api_error;
 use highwater_coordinator::{self as coordinator, Command, DeleteOffsets, GroupSummary, GroupView};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, PartitionIndex, TopicIdPartition};
+use highwater_proto::{ApiError, PartitionIndex, TopicIdPartition, boxed};
 
 use super::{Asker, Groups, allowed, intake, results_of};
 use crate::confirmation::confirm_by;
@@ -28,6 +28,7 @@ impl Groups {
     ///
     /// # Errors
     /// What the coordinator refuses.
+    #[boxed]
     pub async fn describe(&self, caller: &Caller, group: &str) -> Result<GroupView, ApiError> {
         let group = allowed(caller, group, Permission::Describe)?;
         let place = self.place_to_describe(&group).await?;
@@ -66,6 +67,7 @@ impl Groups {
     ///
     /// # Errors
     /// The controller's error, if this broker cannot tell whether there are coordinators.
+    #[boxed]
     pub async fn list(&self, caller: &Caller) -> Result<GroupList, ApiError> {
         let mut list = GroupList::default();
         for (index, place) in self.coordinators.places().await? {
@@ -99,6 +101,7 @@ impl Groups {
     ///
     /// # Errors
     /// What the coordinator refuses; `REQUEST_TIMED_OUT` if a queue is not dropped in time.
+    #[boxed]
     pub async fn delete(&self, caller: &Caller, group: &str) -> Result<(), ApiError> {
         let may = || allowed(caller, group, Permission::Delete);
         let group = confirm_by(&self.coordinators.controller, caller, may).await?;
@@ -118,10 +121,11 @@ impl Groups {
     ///
     /// # Errors
     /// For the request as a whole: what the coordinator refuses.
-    pub async fn delete_offsets(
-        &self,
+    #[boxed]
+    pub async fn delete_offsets<'a>(
+        &'a self,
         caller: &Caller,
-        asker: Asker<'_>,
+        asker: Asker<'a>,
         partitions: &[Named<'_>],
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let coordinators = &self.coordinators;

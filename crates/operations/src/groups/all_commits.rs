@@ -6,7 +6,7 @@ use highwater_controller::OFFSETS_TOPIC;
 use highwater_coordinator::{Command, CommittedOffset, Response};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_partition::PartitionRole;
-use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition, boxed};
 
 use super::Groups;
 use crate::coordinators::{LocalCoordinator, unexpected};
@@ -50,6 +50,7 @@ impl CommitSource<'_> {
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` if no majority confirms this leader.
+    #[boxed]
     pub async fn check_not_replaced(&self) -> Result<(), ApiError> {
         let confirming = self.groups.coordinators.confirm_leadership(&self.place);
         confirming.await.map_err(|_| not_leader())
@@ -59,6 +60,7 @@ impl CommitSource<'_> {
     ///
     /// # Errors
     /// The coordinator has moved, or does not answer.
+    #[boxed]
     pub async fn commits(
         &self,
     ) -> Result<Vec<(Arc<str>, TopicIdPartition, CommittedOffset)>, ApiError> {

@@ -9,7 +9,7 @@ use highwater_coordinator::classic::{
 use highwater_coordinator::{self as coordinator, Command};
 use highwater_net::access::{Caller, Permission};
 use highwater_net::audit::audited_each;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 
 use super::{Groups, allowed, intake, results_of};
 use crate::coordinators::{LocalCoordinator, unexpected};
@@ -22,6 +22,7 @@ impl Groups {
     /// # Errors
     /// An invalid request, a broker that is too old for classic groups, or the coordinator's
     /// refusal.
+    #[boxed]
     pub async fn join(
         &self,
         caller: &Caller,
@@ -50,6 +51,7 @@ impl Groups {
     ///
     /// # Errors
     /// An assignment that is too large, or the coordinator's refusal.
+    #[boxed]
     pub async fn sync(
         &self,
         caller: &Caller,
@@ -74,6 +76,7 @@ impl Groups {
     ///
     /// # Errors
     /// `REBALANCE_IN_PROGRESS` if it must join again, or the coordinator's refusal.
+    #[boxed]
     pub async fn keep_alive(
         &self,
         caller: &Caller,
@@ -95,6 +98,7 @@ impl Groups {
     ///
     /// # Errors
     /// Too many members, or the coordinator's refusal of the whole request.
+    #[boxed]
     pub async fn leave(
         &self,
         caller: &Caller,

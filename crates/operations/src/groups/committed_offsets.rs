@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use highwater_cluster::api_error;
 use highwater_coordinator::{self as coordinator, Command, CommittedOffset, FetchOffsets};
 use highwater_net::access::{Caller, Permission, Resource};
-use highwater_proto::{ApiError, TopicIdPartition};
+use highwater_proto::{ApiError, TopicIdPartition, boxed};
 
 use super::{Asker, Groups, Stability, allowed, intake};
 use crate::coordinators::unexpected;
@@ -27,10 +27,11 @@ impl Groups {
     ///
     /// # Errors
     /// For the request as a whole: what the coordinator refuses.
-    pub async fn committed(
-        &self,
+    #[boxed]
+    pub async fn committed<'a>(
+        &'a self,
         caller: &Caller,
-        asker: Asker<'_>,
+        asker: Asker<'a>,
         partitions: Option<&[Named<'_>]>,
         stability: Stability,
     ) -> Result<FetchedOffsets, ApiError> {

@@ -5,7 +5,7 @@ use highwater_cluster::api_error;
 use highwater_controller::{AlterGroupConfigs, Command, Feature};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_topic::ShareConfig;
 use highwater_topic::config_keys::group::{DEAD_LETTER_AUTHOR, DEAD_LETTER_TOPIC, SESSION_TIMEOUT};
 use highwater_topic::config_keys::{Configuration as _, Overrides};
@@ -21,6 +21,7 @@ impl Groups {
     ///
     /// # Errors
     /// An invalid id, or missing permission.
+    #[boxed]
     pub async fn configs(&self, caller: &Caller, group: &str) -> Result<Overrides, ApiError> {
         allowed(caller, group, Permission::DescribeConfigs)?;
         self.coordinators.controller.catch_up().await;
@@ -42,6 +43,7 @@ impl Groups {
     /// # Errors
     /// `INVALID_CONFIG` names the config, `UNSUPPORTED` a broker that must be upgraded;
     /// `LIMIT_EXCEEDED`.
+    #[boxed]
     pub async fn edit_configs(
         &self,
         caller: &Caller,

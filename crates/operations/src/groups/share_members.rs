@@ -13,7 +13,7 @@ use highwater_coordinator::{
 };
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::queue;
-use highwater_proto::{ApiError, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, TopicId, TopicIdPartition, boxed};
 use tokio::time::Instant;
 
 use super::{Groups, allowed, end_of_wait, intake};
@@ -66,10 +66,11 @@ impl Groups {
     /// # Errors
     /// The request is invalid or names a topic that the caller may not read, a broker is too old
     /// for share groups, or the coordinator rejects it.
-    pub async fn share_heartbeat(
-        &self,
+    #[boxed]
+    pub async fn share_heartbeat<'a>(
+        &'a self,
         caller: &Caller,
-        beat: ShareHeartbeat<'_>,
+        beat: ShareHeartbeat<'a>,
     ) -> Result<ShareMembership, ApiError> {
         let (group, member) = (allowed(caller, beat.group, Permission::Read)?, beat.member);
         if beat.epoch == 0 {
@@ -192,6 +193,7 @@ impl Groups {
     ///
     /// # Errors
     /// As [`describe`](Self::describe); `GROUP_ID_NOT_FOUND` for a group of another kind.
+    #[boxed]
     pub async fn describe_share_group(
         &self,
         caller: &Caller,

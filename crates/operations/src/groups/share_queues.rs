@@ -10,7 +10,7 @@ use highwater_machines::unknown_topic;
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
 use highwater_proto::queue::{self, Start};
-use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, v1};
+use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, boxed, v1};
 use tokio::time::Instant;
 
 use super::{Groups, ShareDialect, allowed, end_of_wait, intake};
@@ -47,6 +47,7 @@ impl Groups {
     ///
     /// # Errors
     /// For the request as a whole: what the coordinator refuses.
+    #[boxed]
     pub async fn describe_queues(
         &self,
         caller: &Caller,
@@ -127,6 +128,7 @@ impl Groups {
     /// For the request as a whole: a partition that it names twice, what the coordinator refuses,
     /// `LIMIT_EXCEEDED` if a partition has no room for a queue, and `REQUEST_TIMED_OUT` if one has
     /// not confirmed in time. After these two the reset goes on.
+    #[boxed]
     pub async fn reset_queues(
         &self,
         caller: &Caller,
@@ -188,6 +190,7 @@ impl Groups {
     /// # Errors
     /// For the request as a whole: what the coordinator refuses, and `REQUEST_TIMED_OUT` if a
     /// partition has not confirmed in time. After that the deletion goes on.
+    #[boxed]
     pub async fn delete_queues(
         &self,
         caller: &Caller,

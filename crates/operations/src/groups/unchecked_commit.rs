@@ -5,6 +5,7 @@ use highwater_coordinator::{Command, KafkaCommit};
 use highwater_net::access::{Caller, Permission};
 use highwater_net::audit::audited;
 use highwater_proto::ApiError;
+use highwater_proto::boxed;
 
 use super::{Groups, OffsetToCommit, allowed, audit_commit, intake, memory_of};
 use crate::named::Named;
@@ -24,13 +25,14 @@ impl Groups {
     ///
     /// # Errors
     /// Too many partitions, or the coordinator's refusal.
-    pub async fn commit_unchecked(
-        &self,
+    #[boxed]
+    pub async fn commit_unchecked<'a>(
+        &'a self,
         caller: &Caller,
         group: &str,
         identity: Identity,
         generation: i32,
-        changes: Vec<OffsetChange<'_>>,
+        changes: Vec<OffsetChange<'a>>,
     ) -> Result<Vec<Result<(), ApiError>>, ApiError> {
         let (commit, results) = self.kafka_commit(caller, group, identity, generation, &changes)?;
         let place = self.coordinators.place_of(group).await?;

@@ -3,7 +3,7 @@
 use highwater_controller::{Cause, ClusterImage, Obstacle, PartitionMove};
 use highwater_net::access::Caller;
 use highwater_proto::description::{Balancing, PlannedMove};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 
 use super::Placement;
 use crate::metadata::{broker_numbers, replica_brokers};
@@ -13,6 +13,7 @@ impl Placement {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` while a broker is down or leaving; what the controller refuses.
+    #[boxed]
     pub async fn balance(&self, caller: &Caller, dry_run: bool) -> Result<Balancing, ApiError> {
         self.confirm(caller).await?;
         let image = self.controller.image_to_change().await?;

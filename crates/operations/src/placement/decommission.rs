@@ -7,7 +7,7 @@ use highwater_controller::{Command, Decommission, Response};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_proto::description::PlannedMove;
-use highwater_proto::{ApiError, BrokerId};
+use highwater_proto::{ApiError, BrokerId, boxed};
 
 use super::Placement;
 use super::audit::audits;
@@ -17,6 +17,7 @@ impl Placement {
     ///
     /// # Errors
     /// What the controller refuses; `POLICY_VIOLATION` if the other disks are too full.
+    #[boxed]
     pub async fn decommission(
         &self,
         caller: &Caller,

@@ -4,7 +4,7 @@ use highwater_cluster::LeadershipCount;
 use highwater_controller::{ClusterImage, Command};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 
 use super::Placement;
 
@@ -13,6 +13,7 @@ impl Placement {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if there is no such broker.
+    #[boxed]
     pub async fn set_maintenance(
         &self,
         caller: &Caller,
@@ -38,6 +39,7 @@ impl Placement {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if there is no such broker.
+    #[boxed]
     pub async fn count_leaderships(
         &self,
         caller: &Caller,

@@ -7,7 +7,7 @@ use highwater_controller::{Command, MoveReplicas, Partition, PartitionMove};
 use highwater_machines::{PartitionName, unknown_topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
-use highwater_proto::{ApiError, BrokerId, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, BrokerId, Reason, TopicIdPartition, boxed};
 
 use super::{Placement, audit_transfer, brokers, may_alter};
 use crate::confirmation::confirm_with_newest_image;
@@ -33,10 +33,11 @@ impl Placement {
     /// # Errors
     /// `INVALID_REPLICATION_FACTOR` for another number of replicas without `allow_resize`; what the
     /// controller refuses.
-    pub async fn reassign(
-        &self,
+    #[boxed]
+    pub async fn reassign<'a>(
+        &'a self,
         caller: &Caller,
-        named: PartitionName<'_>,
+        named: PartitionName<'a>,
         target: Option<Vec<BrokerId>>,
         allow_resize: bool,
     ) -> Result<(), ApiError> {
@@ -95,10 +96,11 @@ impl Placement {
     ///
     /// # Errors
     /// Missing permission; an unknown partition; `REQUEST_TIMED_OUT`.
-    pub async fn elect_preferred(
-        &self,
+    #[boxed]
+    pub async fn elect_preferred<'a>(
+        &'a self,
         caller: &Caller,
-        named: PartitionName<'_>,
+        named: PartitionName<'a>,
     ) -> Result<Election, ApiError> {
         may_alter(caller)?;
         let (place, partition) = self.find(named)?;

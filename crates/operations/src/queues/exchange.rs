@@ -12,6 +12,7 @@ use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::budget::Charge;
 use highwater_partition::queue::{Acknowledgement, Demand, Holder, Supply, Unsettled};
 use highwater_partition::{Attendance, QueueNotes, Watch, Watcher};
+use highwater_proto::boxed;
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use highwater_topic::ShareConfig;
@@ -164,10 +165,11 @@ impl Queues {
     ///
     /// # Errors
     /// As [`exchange`](Self::exchange).
-    pub async fn exchange_until(
-        self: &Arc<Self>,
-        caller: &Caller,
-        request: Exchange<'_>,
+    #[boxed]
+    pub async fn exchange_until<'a>(
+        self: &'a Arc<Self>,
+        caller: &'a Caller,
+        request: Exchange<'a>,
         interruption: &CancellationToken,
     ) -> Result<Exchanged, ApiError> {
         let take = request.take;

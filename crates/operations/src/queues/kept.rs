@@ -8,7 +8,7 @@ use highwater_consensus::machine::Refusal;
 use highwater_machines::HostedPartition;
 use highwater_net::access::{Caller, Permission};
 use highwater_partition::queue::{Cause, Holder, Resolution, Resolved};
-use highwater_proto::{ApiError, v1};
+use highwater_proto::{ApiError, boxed, v1};
 use highwater_storage::Offset;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -31,11 +31,12 @@ impl Queues {
     /// # Errors
     /// No permission to read the group or the topic; the partition is not led here, or the group
     /// has no queue in it.
-    pub async fn list_dead_letters(
-        &self,
+    #[boxed]
+    pub async fn list_dead_letters<'a>(
+        &'a self,
         caller: &Caller,
         group: &str,
-        partition: Named<'_>,
+        partition: Named<'a>,
         before: Option<u64>,
         most: u32,
     ) -> Result<Vec<v1::DeadLetter>, ApiError> {

@@ -14,7 +14,7 @@ use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_partition::ReplayedTransactions;
 use highwater_proto::transaction::{Outcome, Producer};
-use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition, boxed};
 use highwater_storage::Offset;
 use tokio::time::Instant;
 
@@ -54,6 +54,7 @@ pub enum Fate {
 impl Recovery {
     /// Adds the transactions that are unfinished in those of these partitions that have a replica
     /// here.
+    #[boxed]
     pub async fn add_transactions(&self, caller: &Caller, partitions: &mut [LeaderlessPartition]) {
         let mut kept = Vec::new();
         let is_here = |it: &&mut LeaderlessPartition| it.replica.is_some() || it.replaced.is_some();

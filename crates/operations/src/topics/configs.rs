@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use highwater_cluster::api_error;
 use highwater_controller::AlterTopic;
 use highwater_net::access::{Caller, Permission, Resource};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_topic::TopicConfig;
 use highwater_topic::config_keys::{Configuration, Key, Overrides, ValueType, list_items};
 
@@ -70,6 +70,7 @@ impl Topics {
     /// # Errors
     /// `INVALID_REQUEST` for a config that is named twice, `INVALID_CONFIG` for a list edit of a
     /// config that is not a list; those of [`alter`](Self::alter).
+    #[boxed]
     pub async fn edit_configs(
         &self,
         caller: &Caller,

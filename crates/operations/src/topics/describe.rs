@@ -18,7 +18,7 @@ use highwater_proto::description::{
     CompactionStatus, ConfigDetails, PartitionDescription, RemoteDescription, ReplicaDescription,
     ReplicaState, TopicDescription,
 };
-use highwater_proto::{ApiError, Offset, PartitionIndex, Reason};
+use highwater_proto::{ApiError, Offset, PartitionIndex, Reason, boxed};
 use highwater_storage::LogId;
 use highwater_topic::config_keys;
 use tokio::time::Instant;
@@ -34,6 +34,7 @@ const QUESTION_BYTES: usize = 64;
 
 impl Topics {
     /// Waits briefly until this broker knows all acknowledged changes.
+    #[boxed]
     pub async fn catch_up(&self) {
         self.controller.catch_up().await;
     }
@@ -77,10 +78,11 @@ impl Topics {
     ///
     /// # Errors
     /// Those of `named::partition`; `NOT_LEADER_OR_FOLLOWER`.
-    pub async fn producers(
-        &self,
+    #[boxed]
+    pub async fn producers<'a>(
+        &'a self,
         caller: &Caller,
-        partition: PartitionName<'_>,
+        partition: PartitionName<'a>,
     ) -> Result<Vec<ProducerSummary>, ApiError> {
         let here = named::partition(&self.partitions, caller, Permission::Read, partition)?;
         let by = Instant::now() + self.config.requests.timeout();
@@ -106,6 +108,7 @@ impl Topics {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`; those of the controller if it is asked.
+    #[boxed]
     pub async fn describe(
         &self,
         caller: &Caller,

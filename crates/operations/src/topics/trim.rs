@@ -8,7 +8,7 @@ use highwater_machines::HostedPartition;
 use highwater_net::access::{Caller, Permission};
 use highwater_net::audit::Change;
 use highwater_partition::{self as partition, TrimTo};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, boxed};
 use highwater_storage::Offset;
 use tokio::time::Instant;
 
@@ -29,6 +29,7 @@ impl Topics {
     /// # Errors
     /// For the request as a whole: `LIMIT_EXCEEDED`, a partition that it names twice, and no
     /// controller to confirm the rules.
+    #[boxed]
     pub async fn trim(
         &self,
         caller: &Caller,

@@ -6,7 +6,7 @@ use highwater_cluster::api_error;
 use highwater_coordinator::transaction::{Action, Answer, Command, Error, Owner, Transaction};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::transaction::Producer;
-use highwater_proto::{ApiError, PartitionIndex, TopicId};
+use highwater_proto::{ApiError, PartitionIndex, TopicId, boxed};
 
 use super::{OwnerName, Transactions, await_markers};
 use crate::coordinators::{LocalCoordinator, hint_of, unexpected};
@@ -35,6 +35,7 @@ impl Transactions {
     ///
     /// # Errors
     /// The controller's error, if this broker cannot tell whether there are coordinators.
+    #[boxed]
     pub async fn list(&self, caller: &Caller) -> Result<TransactionList, ApiError> {
         let mut list = TransactionList::default();
         for (index, place) in self.groups.coordinators.places().await? {
@@ -58,10 +59,11 @@ impl Transactions {
     ///
     /// # Errors
     /// `TRANSACTIONAL_ID_NOT_FOUND`; what the coordinator refuses.
-    pub async fn describe(
-        &self,
+    #[boxed]
+    pub async fn describe<'a>(
+        &'a self,
         caller: &Caller,
-        owner: OwnerName<'_>,
+        owner: OwnerName<'a>,
     ) -> Result<Described, ApiError> {
         let owner = owner.allowed(caller, Permission::Describe)?;
         if !self.groups.coordinators.exist().await? {
@@ -75,10 +77,11 @@ impl Transactions {
     ///
     /// # Errors
     /// As [`describe`](Self::describe).
-    pub async fn abort(
-        &self,
+    #[boxed]
+    pub async fn abort<'a>(
+        &'a self,
         caller: &Caller,
-        owner: OwnerName<'_>,
+        owner: OwnerName<'a>,
         producer: Option<Producer>,
     ) -> Result<bool, ApiError> {
         let owner = owner.allowed(caller, Permission::Write)?;

@@ -6,7 +6,7 @@ use highwater_consensus::{GroupId, ReplicaId, ShardOperation};
 use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{CONTROLLER_GROUP, Command, ReplicaAssignment};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 use wire::controller_service_client::ControllerServiceClient;
 
 use super::{ControllerClient, ControllerLocation, ControllerReply, not_controller};
@@ -18,6 +18,7 @@ impl ControllerClient {
     ///
     /// # Errors
     /// As [`ask`](Self::ask), and `NOT_CONTROLLER` without a search for another.
+    #[boxed]
     pub async fn execute_confirmed(&self, command: Command) -> Result<ControllerReply, ApiError> {
         self.barrier_here().await?;
         self.execute_here(command).await
@@ -46,6 +47,7 @@ impl ControllerClient {
     ///
     /// # Errors
     /// `NOT_CONTROLLER` if it does not.
+    #[boxed]
     pub async fn quorum_here(&self) -> Result<wire::DescribeQuorumResponse, ApiError> {
         let status = self.shards.status(CONTROLLER_GROUP).await.ok().flatten();
         let status = status.filter(|status| matches!(status.role, Role::Leader { .. }));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId};
+use highwater_proto::{ApiError, BrokerId, boxed};
 use tokio::time::{Instant, timeout_at};
 use wire::controller_service_client::ControllerServiceClient;
 
@@ -17,6 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 impl ControllerClient {
     /// Waits until the live brokers have applied this broker's image, for at most half the time to
     /// `deadline`. Returns each broker and whether it has done so.
+    #[boxed]
     pub async fn propagate(&self, deadline: Option<Instant>) -> Vec<(BrokerId, bool)> {
         let now = Instant::now();
         let by = now + deadline.map_or(PATIENCE, |end| PATIENCE.min((end - now) / 2));

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use highwater_consensus::ReplicaId;
 use highwater_controller::{self as controller, RecoverPartition, Trace};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, PartitionIndex, TopicId, boxed};
 use tonic::Status;
 use wire::controller_service_client::ControllerServiceClient;
 
@@ -24,6 +24,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 impl ControllerClient {
     /// Adds to the command what remains of the replicas that it abandons, and of the survivor: a
     /// failed one completes no majority.
+    #[boxed]
     pub async fn traced(&self, mut command: RecoverPartition) -> RecoverPartition {
         let image = self.cluster.image();
         let Some(topic) = image.any_topic_named(&command.topic) else {
@@ -93,6 +94,7 @@ impl ControllerClient {
 
     /// Why a replica on this broker is unusable; `None` if it is healthy, has not started yet, or
     /// is unknown here.
+    #[boxed]
     pub async fn examine(
         &self,
         topic: TopicId,
