@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::Stream;
+use highwater_proto::rpc::Connector;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::BroadcastStream;
 use tonic::transport::Uri;
 use tower::Service;
 
 use crate::cluster::{Cluster, Settings, current_runtime};
-use crate::connector::Custom;
 use crate::credentials::Credentials;
 use crate::{
     Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, QueueBuilder, Statistics, Tls,
@@ -183,7 +183,7 @@ impl ClientBuilder {
         C::Error: Send,
         Box<dyn std::error::Error + Send + Sync>: From<C::Error>,
     {
-        self.settings.connector = Arc::new(Custom(connector));
+        self.settings.connector = Some(Connector::new(connector));
         self
     }
 

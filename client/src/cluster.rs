@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use highwater_proto::rpc::Connector;
 use highwater_proto::{ApiError, Reason, is_unsent, v1};
 use hyper::header::HeaderValue;
 use tonic::transport::{Channel, Endpoint};
@@ -24,7 +25,7 @@ use self::connections::Connections;
 pub(crate) use self::connections::{LASTING_CALLS, Slot, current_runtime};
 use self::heartbeat_thread::HeartbeatThread;
 use crate::Error;
-use crate::connector::{Connect, Tcp};
+use crate::connector::connector_for;
 use crate::coordinator::Coordinators;
 use crate::credentials::Credentials;
 use crate::line::Line;
@@ -40,7 +41,7 @@ pub(crate) struct Settings {
     pub(crate) connect_timeout: Duration,
     pub(crate) request_timeout: Duration,
     pub(crate) backoff: Backoff,
-    pub(crate) connector: Arc<dyn Connect>,
+    pub(crate) connector: Option<Connector>,
     pub(crate) tls: Option<Tls>,
     pub(crate) client_id: Option<HeaderValue>,
     pub(crate) credentials: Option<Credentials>,
@@ -52,7 +53,7 @@ impl Default for Settings {
             connect_timeout: Duration::from_secs(5),
             request_timeout: Duration::from_secs(30),
             backoff: Backoff::default(),
-            connector: Arc::new(Tcp),
+            connector: None,
             tls: None,
             client_id: None,
             credentials: None,
@@ -142,7 +143,8 @@ impl Cluster {
         // Boxed, so that the transport is compiled once instead of in each crate that connects.
         Box::pin(async move {
             let endpoint = self.endpoint(address, self.connections_to(address).tls())?;
-            match self.settings.connector.connect(&endpoint).await {
+            let connector = connector_for(&endpoint, self.settings.connector.as_ref());
+            match connector.connect(&endpoint).await {
                 Ok(channel) => Ok(self.line(address, channel)),
                 Err(error) => {
                     self.monitor.broker_failed(address, &root_cause(&error));
@@ -161,7 +163,8 @@ impl Cluster {
     pub(crate) fn channel_for(&self, address: &str, slot: &Slot) -> Result<Line, Error> {
         self.connections_to(address).line(address, slot, |tls| {
             let endpoint = self.endpoint(address, tls)?;
-            Ok(self.line(address, self.settings.connector.connect_lazy(&endpoint)))
+            let connector = connector_for(&endpoint, self.settings.connector.as_ref());
+            Ok(self.line(address, connector.connect_lazy(&endpoint)))
         })
     }
 

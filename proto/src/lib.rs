@@ -1,9 +1,9 @@
 //! The protocol of Highwater: gRPC messages, ids, error codes and the record batch codec.
 //!
-//! This crate is pure: it does no input or output and knows no other crate of the workspace.
+//! This crate knows no other crate of the workspace. It is pure, except that [`rpc`] makes calls
+//! over the connections that it is given.
 
 pub mod batch;
-mod codec;
 pub mod description;
 pub mod election;
 mod error;
@@ -13,6 +13,7 @@ pub mod lag;
 pub mod queue;
 mod re2;
 mod reason;
+pub mod rpc;
 mod topic_name;
 pub mod transaction;
 pub mod wire;
@@ -27,6 +28,7 @@ pub mod wire;
 )]
 pub mod v1 {
     include!("../generated/highwater.v1.rs");
+    include!("../generated/highwater.v1.services.rs");
 }
 
 /// Messages between brokers and in their logs, generated from `proto/highwater/internal/v1`.
@@ -41,6 +43,7 @@ pub mod internal {
     )]
     pub mod v1 {
         include!("../generated/highwater.internal.v1.rs");
+        include!("../generated/highwater.internal.v1.services.rs");
     }
 }
 
@@ -63,7 +66,6 @@ pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 /// merely held, such as a permit, must be bound in the body.
 pub use async_recursion::async_recursion as boxed;
 
-pub use codec::{SizedCodec, SizedEncoder, buffer_settings};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
 pub use finding::FindingReason;
 pub use ids::{

@@ -8,6 +8,22 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 
+#[path = "codegen/services.rs"]
+mod services;
+
+const PACKAGES: [&str; 2] = ["highwater.v1", "highwater.internal.v1"];
+
+/// The services that get one of tonic's servers, for the fake brokers of tests. The broker itself
+/// serves all methods from a table.
+const FAKED_SERVICES: [&str; 6] = [
+    "AdminService",
+    "ClusterService",
+    "FetchService",
+    "GroupsService",
+    "OffsetsService",
+    "ProduceService",
+];
+
 fn files_below(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -25,11 +41,20 @@ fn files_below(folder: &Path) -> Vec<PathBuf> {
 fn generate(out: &Path) {
     let mut files = files_below(Path::new("proto"));
     files.retain(|path| path.extension() == Some("proto".as_ref()));
-    let descriptors = protox::compile(&files, ["proto"]).unwrap();
+    let mut descriptors = protox::compile(&files, ["proto"]).unwrap();
     fs::write(out.join("highwater.binpb"), descriptors.encode_to_vec()).unwrap();
+    for package in PACKAGES {
+        let code = services::generate(&descriptors, package);
+        fs::write(out.join(format!("{package}.services.rs")), code).unwrap();
+    }
+    for file in &mut descriptors.file {
+        file.service
+            .retain(|service| FAKED_SERVICES.contains(&service.name()));
+    }
     tonic_prost_build::configure()
+        .build_client(false)
         .bytes(".")
-        .codec_path("crate::SizedCodec")
+        .codec_path("crate::rpc::SizedCodec")
         .out_dir(out)
         .compile_fds(descriptors)
         .unwrap();

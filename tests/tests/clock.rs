@@ -273,7 +273,8 @@ async fn the_one_of_three_brokers_whose_clock_is_wrong_deletes_and_leads_nothing
         "{told}"
     );
     let address = format!("http://{}", brokers[0].address());
-    let mut cluster = ClusterServiceClient::connect(address).await.unwrap();
+    let endpoint = tonic::transport::Endpoint::from_shared(address).unwrap();
+    let mut cluster = ClusterServiceClient::new(endpoint.connect().await.unwrap());
     let topics = vec!["t".to_owned()];
     let changes = cluster.watch_metadata(v1::WatchMetadataRequest { topics });
     let mut changes = changes.await.unwrap().into_inner();

@@ -23,8 +23,6 @@ use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
-#[cfg(test)]
-use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use tracing::{info, warn};
@@ -72,7 +70,7 @@ pub struct Broker {
     servers: Vec<JoinHandle<()>>,
     grace: Duration,
     #[cfg(test)]
-    routes: Routes,
+    routes: highwater_net::Methods,
 }
 
 impl Broker {
@@ -210,7 +208,7 @@ impl Broker {
 
     /// Its services without the gate before them.
     #[cfg(test)]
-    pub(super) fn routes(&self) -> &Routes {
+    pub(super) fn routes(&self) -> &highwater_net::Methods {
         &self.routes
     }
 

@@ -21,8 +21,6 @@ use highwater_operations::GroupLags;
 use highwater_proto::BrokerId;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-#[cfg(test)]
-use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
@@ -52,7 +50,7 @@ pub(super) struct Open {
     /// The last one watches over connections, and ends after the others.
     pub(super) servers: [JoinHandle<()>; 4],
     #[cfg(test)]
-    pub(super) routes: Routes,
+    pub(super) routes: highwater_net::Methods,
 }
 
 impl Opening<'_> {

@@ -326,7 +326,7 @@ async fn each_method_needs_exactly_the_rights_of_its_row() {
 
 type Client = tonic::client::Grpc<
     InterceptedService<
-        tonic::service::Routes,
+        highwater_net::Methods,
         Box<dyn FnMut(Request<()>) -> Result<Request<()>, Status> + Send>,
     >,
 >;

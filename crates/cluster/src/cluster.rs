@@ -4,10 +4,12 @@ mod controller_client;
 mod coordination;
 mod disks;
 mod evictions;
+mod leader_call;
 mod leaders;
 mod leaderships;
 mod member_owners;
 mod partitions;
+mod peer_methods;
 mod producer_ids;
 mod queue_leaders;
 mod queue_starts;
@@ -31,18 +33,15 @@ pub use leaders::Leaders;
 pub use leaderships::LeadershipCount;
 pub use member_owners::MemberOwners;
 pub use partitions::{Partitions, UnderReplicated};
+pub use peer_methods::{PeerRequest, PeerServices, Sender, add_peer_method};
 pub use producer_ids::ProducerIds;
-pub use queue_leaders::{
-    MAX_QUEUE_MESSAGE_BYTES, QueueLeaders, queue_counts, queue_end, queue_state,
-};
-pub use ranges::{Ranges, exported, fetch_range, is_verified_whole};
+pub use queue_leaders::{QueueLeaders, queue_counts, queue_end, queue_state};
+pub use ranges::{exported, fetch_range, is_verified_whole};
 pub use redundancy::{RackExposure, Redundancy, StopCheck};
 pub use relay::Relay;
-pub use schema_log::{MAX_SCHEMA_LOG_MESSAGE_BYTES, SchemaLog, no_schema_leader};
+pub use schema_log::{SchemaLog, no_schema_leader};
 pub use transaction_commands::{COMPLETION_WAIT, NumberHook, SentCommand, ask_about_transaction};
 pub use transaction_completion::settle_later;
 pub use transaction_remnants::{Staged, Traces, remnants_of, replay, transactions_in};
 pub use transaction_steps::TransactionSteps;
-pub use watermarks::{
-    MAX_QUESTIONS, Watermarks, check_sender, high_watermark, measure_lags, measure_lags_on,
-};
+pub use watermarks::{MAX_QUESTIONS, high_watermark, measure_lags, measure_lags_on};

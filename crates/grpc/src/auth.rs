@@ -9,7 +9,6 @@ use highwater_net::{self as net, ConnectionInfo, MessageCharges, explain};
 use highwater_proto::v1;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
-use v1::auth_service_server::AuthService;
 
 use super::decode::caller;
 
@@ -20,14 +19,11 @@ pub(crate) struct Auth {
     pub(crate) stop: CancellationToken,
 }
 
-#[tonic::async_trait]
-impl AuthService for Auth {
-    type LoginStream = BoxStream<'static, Result<v1::LoginResponse, Status>>;
-
-    async fn login(
+impl Auth {
+    pub(crate) async fn login(
         &self,
         request: Request<Streaming<v1::LoginRequest>>,
-    ) -> Result<Response<Self::LoginStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::LoginResponse, Status>>>, Status> {
         let call = LoginCall {
             authenticator: Arc::clone(&self.authenticator),
             authorizer: Arc::clone(&self.authorizer),
@@ -47,7 +43,7 @@ impl AuthService for Auth {
         ))
     }
 
-    async fn who_am_i(
+    pub(crate) async fn who_am_i(
         &self,
         request: Request<v1::WhoAmIRequest>,
     ) -> Result<Response<v1::WhoAmIResponse>, Status> {

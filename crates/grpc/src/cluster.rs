@@ -5,7 +5,6 @@ use highwater_operations::{self as ops, MetadataWatch};
 use highwater_proto::v1;
 use highwater_proto::wire::Wire;
 use tonic::{Request, Response, Status};
-use v1::cluster_service_server::ClusterService;
 
 use super::decode::caller;
 use super::encode::cluster_metadata;
@@ -14,9 +13,8 @@ use super::encode::cluster_metadata;
 #[derive(Clone)]
 pub(crate) struct Cluster(pub(crate) ops::Cluster);
 
-#[tonic::async_trait]
-impl ClusterService for Cluster {
-    async fn get_metadata(
+impl Cluster {
+    pub(crate) async fn get_metadata(
         &self,
         request: Request<v1::GetMetadataRequest>,
     ) -> Result<Response<v1::GetMetadataResponse>, Status> {
@@ -31,18 +29,17 @@ impl ClusterService for Cluster {
         }))
     }
 
-    type WatchMetadataStream = BoxStream<'static, Result<v1::WatchMetadataResponse, Status>>;
-
-    async fn watch_metadata(
+    pub(crate) async fn watch_metadata(
         &self,
         request: Request<v1::WatchMetadataRequest>,
-    ) -> Result<Response<Self::WatchMetadataStream>, Status> {
+    ) -> Result<Response<BoxStream<'static, Result<v1::WatchMetadataResponse, Status>>>, Status>
+    {
         let caller = caller(&request)?;
         let watch = self.0.watch(caller, request.into_inner().topics)?;
         Ok(Response::new(stream(watch)))
     }
 
-    async fn describe_cluster(
+    pub(crate) async fn describe_cluster(
         &self,
         request: Request<v1::DescribeClusterRequest>,
     ) -> Result<Response<v1::DescribeClusterResponse>, Status> {

@@ -15,7 +15,6 @@ use highwater_operations::{
 use highwater_proto::{ApiError, v1};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
-use v1::fetch_service_server::FetchService;
 use v1::fetched_partition::Data;
 
 use super::decode::{caller, invalid, isolation, partition};
@@ -26,9 +25,8 @@ use super::subscribe::{Subscription, SubscriptionStream};
 #[derive(Clone)]
 pub(crate) struct Fetch(pub(crate) Arc<Reader>);
 
-#[tonic::async_trait]
-impl FetchService for Fetch {
-    async fn fetch(
+impl Fetch {
+    pub(crate) async fn fetch(
         &self,
         request: Request<v1::FetchRequest>,
     ) -> Result<Response<v1::FetchResponse>, Status> {
@@ -61,9 +59,7 @@ impl FetchService for Fetch {
         Ok(response)
     }
 
-    type SubscribeStream = SubscriptionStream;
-
-    async fn subscribe(
+    pub(crate) async fn subscribe(
         &self,
         request: Request<Streaming<v1::SubscribeRequest>>,
     ) -> Result<Response<SubscriptionStream>, Status> {

@@ -29,7 +29,6 @@ mod server;
 mod slow_log;
 mod subscribe;
 mod transactions;
-mod unary;
 mod upkeep;
 
 pub use routes::routes;

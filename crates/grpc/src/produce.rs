@@ -20,7 +20,6 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 use v1::produce_item::Payload;
 use v1::produce_outcome::Outcome as Known;
-use v1::produce_service_server::ProduceService;
 
 use super::decode::{caller, invalid, partition};
 use super::produce_stream::ProduceStream;
@@ -33,9 +32,8 @@ pub(crate) struct Produce {
     pub(crate) transactions: Transactions,
 }
 
-#[tonic::async_trait]
-impl ProduceService for Produce {
-    async fn init_producer_id(
+impl Produce {
+    pub(crate) async fn init_producer_id(
         &self,
         request: Request<v1::InitProducerIdRequest>,
     ) -> Result<Response<v1::InitProducerIdResponse>, Status> {
@@ -61,7 +59,7 @@ impl ProduceService for Produce {
         }))
     }
 
-    async fn produce(
+    pub(crate) async fn produce(
         &self,
         request: Request<v1::ProduceRequest>,
     ) -> Result<Response<v1::ProduceResponse>, Status> {
@@ -112,9 +110,7 @@ impl ProduceService for Produce {
         Ok(Response::new(v1::ProduceResponse { outcomes }))
     }
 
-    type ProduceStreamStream = ProduceStream;
-
-    async fn produce_stream(
+    pub(crate) async fn produce_stream(
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Result<Response<ProduceStream>, Status> {

@@ -2,29 +2,15 @@
 
 use std::sync::Arc;
 
+use highwater_net::{Methods, unary_methods};
 use highwater_operations::Operations;
+use highwater_proto::rpc::DEFAULT_MESSAGE_BYTES;
 use highwater_proto::v1;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
-use v1::access_service_server::AccessService;
-use v1::admin_service_server::AdminService;
-use v1::auth_service_server::AuthServiceServer;
-use v1::clock_service_server::ClockService;
-use v1::cluster_service_server::ClusterServiceServer;
-use v1::connections_service_server::ConnectionsService;
-use v1::fetch_service_server::FetchServiceServer;
-use v1::groups_service_server::GroupsService;
-use v1::offsets_service_server::OffsetsService;
-use v1::placement_service_server::PlacementService;
-use v1::produce_service_server::ProduceServiceServer;
-use v1::queues_service_server::QueuesService;
-use v1::recovery_service_server::RecoveryService;
-use v1::remote_service_server::RemoteService;
-use v1::schema_service_server::SchemaService;
-use v1::scrub_service_server::ScrubService;
-use v1::slow_log_service_server::SlowLogService;
-use v1::transactions_service_server::TransactionsService;
-use v1::upkeep_service_server::UpkeepService;
+use v1::auth_service::LOGIN;
+use v1::cluster_service::WATCH_METADATA;
+use v1::fetch_service::SUBSCRIBE;
+use v1::produce_service::PRODUCE_STREAM;
 
 use crate::access::Access;
 use crate::admin::Admin;
@@ -44,38 +30,21 @@ use crate::schemas::Schemas;
 use crate::scrub::Scrub;
 use crate::slow_log::SlowLog;
 use crate::transactions::Transactions;
-use crate::unary::{ANY_SIZE, Method};
 use crate::upkeep::Upkeep;
 
-/// Adds methods to routes. The traits of the protos hold the types of each to its `.proto` file.
-///
-/// The services do not implement those traits. Under the lifetime bounds that `async_trait` adds,
-/// the compiler proves anew for each method that the whole broker is `Send`, which takes a minute.
+/// The gate checks the size of a message before it comes here.
+const ANY_SIZE: usize = usize::MAX;
+
+/// Adds the unary methods of several services.
 macro_rules! table {
-    (
-        $routes:expr;
-        $($api:ident for $service:expr => { $($name:ident: $call:ident),+ $(,)? })+
-    ) => {{
-        let mut routes = $routes;
-        $(
-            let service = Arc::new($service);
-            $(
-                let path = concat!("/highwater.v1.", stringify!($api), "/", stringify!($name));
-                let method = Method::new(
-                    &service,
-                    |service, request| Box::pin(service.$call(request)),
-                    |api: &(dyn $api + 'static), request| api.$call(request),
-                );
-                routes = method.add_to(routes, path);
-            )+
-        )+
-        routes
-    }};
+    ($methods:ident; $($api:ident for $service:expr => $rows:tt)+) => {
+        $(unary_methods!($methods, v1::$api, ANY_SIZE, Arc::new($service) => $rows);)+
+    };
 }
 
 /// All services for clients. `stop` is cancelled when the broker stops.
 #[expect(clippy::too_many_lines, reason = "one line for each method")]
-pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
+pub fn routes(operations: &Operations, stop: &CancellationToken) -> Methods {
     let cluster = || operations.cluster.clone();
     let admin = Admin {
         topics: operations.topics.clone(),
@@ -89,124 +58,151 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Routes {
         operations: operations.clone(),
         groups: groups.clone(),
     };
+    let mut methods = services_with_streams(operations, stop);
     table! {
-        services_with_streams(operations, stop);
-        AccessService for Access(operations.access.clone()) => {
-            DescribeUsers: describe_users,
-            AlterUser: alter_user,
-            DescribeRules: describe_rules,
-            AlterRules: alter_rules,
-            ExplainAccess: explain_access,
-            DescribeQuotas: describe_quotas,
-            AlterQuota: alter_quota,
+        methods;
+        access_service for Access(operations.access.clone()) => {
+            DESCRIBE_USERS: describe_users,
+            ALTER_USER: alter_user,
+            DESCRIBE_RULES: describe_rules,
+            ALTER_RULES: alter_rules,
+            EXPLAIN_ACCESS: explain_access,
+            DESCRIBE_QUOTAS: describe_quotas,
+            ALTER_QUOTA: alter_quota,
         }
-        AdminService for admin => {
-            CreateTopic: create_topic,
-            DescribeTopic: describe_topic,
-            AlterTopic: alter_topic,
-            DeleteTopic: delete_topic,
-            AddPartitions: add_partitions,
-            TrimPartitions: trim_partitions,
+        admin_service for admin => {
+            CREATE_TOPIC: create_topic,
+            DESCRIBE_TOPIC: describe_topic,
+            ALTER_TOPIC: alter_topic,
+            DELETE_TOPIC: delete_topic,
+            ADD_PARTITIONS: add_partitions,
+            TRIM_PARTITIONS: trim_partitions,
         }
-        ClockService for Clock(cluster()) => { TrustClock: trust_clock }
-        ConnectionsService for Connections(cluster()) => { ListConnections: list_connections }
-        GroupsService for groups => {
-            Heartbeat: heartbeat,
-            CommitOffsets: commit_offsets,
-            FetchOffsets: fetch_offsets,
-            DeleteOffsets: delete_offsets,
-            DescribeGroups: describe_groups,
-            ListGroups: list_groups,
-            DeleteGroup: delete_group,
+        clock_service for Clock(cluster()) => { TRUST_CLOCK: trust_clock }
+        connections_service for Connections(cluster()) => { LIST_CONNECTIONS: list_connections }
+        groups_service for groups => {
+            HEARTBEAT: heartbeat,
+            COMMIT_OFFSETS: commit_offsets,
+            FETCH_OFFSETS: fetch_offsets,
+            DELETE_OFFSETS: delete_offsets,
+            DESCRIBE_GROUPS: describe_groups,
+            LIST_GROUPS: list_groups,
+            DELETE_GROUP: delete_group,
         }
-        OffsetsService for Offsets(Arc::clone(&operations.reader)) => {
-            ListOffsets: list_offsets,
+        offsets_service for Offsets(Arc::clone(&operations.reader)) => {
+            LIST_OFFSETS: list_offsets,
         }
-        PlacementService for Placement(operations.placement.clone()) => {
-            MoveReplicas: move_replicas,
-            SetReplicationFactor: set_replication_factor,
-            CancelMoves: cancel_moves,
-            ListMoves: list_moves,
-            TransferLeader: transfer_leader,
-            DecommissionBroker: decommission_broker,
-            CancelDecommission: cancel_decommission,
-            ReplaceBroker: replace_broker,
+        placement_service for Placement(operations.placement.clone()) => {
+            MOVE_REPLICAS: move_replicas,
+            SET_REPLICATION_FACTOR: set_replication_factor,
+            CANCEL_MOVES: cancel_moves,
+            LIST_MOVES: list_moves,
+            TRANSFER_LEADER: transfer_leader,
+            DECOMMISSION_BROKER: decommission_broker,
+            CANCEL_DECOMMISSION: cancel_decommission,
+            REPLACE_BROKER: replace_broker,
         }
-        QueuesService for queues => {
-            Heartbeat: heartbeat,
-            Take: take,
-            Settle: settle,
-            Describe: describe,
-            Reset: reset,
-            Delete: delete,
-            ListDeadLetters: list_dead_letters,
-            ResolveDeadLetters: resolve_dead_letters,
-            DescribeConfigs: describe_configs,
-            AlterConfigs: alter_configs,
+        queues_service for queues => {
+            HEARTBEAT: heartbeat,
+            TAKE: take,
+            SETTLE: settle,
+            DESCRIBE: describe,
+            RESET: reset,
+            DELETE: delete,
+            LIST_DEAD_LETTERS: list_dead_letters,
+            RESOLVE_DEAD_LETTERS: resolve_dead_letters,
+            DESCRIBE_CONFIGS: describe_configs,
+            ALTER_CONFIGS: alter_configs,
         }
-        RecoveryService for Recovery(operations.recovery.clone()) => {
-            DescribeLeaderless: describe_leaderless,
-            RecoverPartition: recover_partition,
+        recovery_service for Recovery(operations.recovery.clone()) => {
+            DESCRIBE_LEADERLESS: describe_leaderless,
+            RECOVER_PARTITION: recover_partition,
         }
-        RemoteService for Remote(operations.backups.clone()) => {
-            DescribeRemote: describe_remote,
-            ListPoints: list_points,
-            RequestPoint: request_point,
-            VerifyPoint: verify_point,
-            Restore: restore,
-            ReleaseHold: release_hold,
-            ResetBackup: reset_backup,
-            PruneBackup: prune_backup,
+        remote_service for Remote(operations.backups.clone()) => {
+            DESCRIBE_REMOTE: describe_remote,
+            LIST_POINTS: list_points,
+            REQUEST_POINT: request_point,
+            VERIFY_POINT: verify_point,
+            RESTORE: restore,
+            RELEASE_HOLD: release_hold,
+            RESET_BACKUP: reset_backup,
+            PRUNE_BACKUP: prune_backup,
         }
-        UpkeepService for Upkeep(cluster(), operations.placement.clone()) => {
-            Balance: balance,
-            CheckStop: check_stop,
-            SetMaintenance: set_maintenance,
-            UpgradeCluster: upgrade_cluster,
-            CountLeaderships: count_leaderships,
-            DescribeBrokerConfig: describe_broker_config,
-            AlterClusterConfig: alter_cluster_config,
-            ReadRecentLog: read_recent_log,
+        upkeep_service for Upkeep(cluster(), operations.placement.clone()) => {
+            BALANCE: balance,
+            CHECK_STOP: check_stop,
+            SET_MAINTENANCE: set_maintenance,
+            UPGRADE_CLUSTER: upgrade_cluster,
+            COUNT_LEADERSHIPS: count_leaderships,
+            DESCRIBE_BROKER_CONFIG: describe_broker_config,
+            ALTER_CLUSTER_CONFIG: alter_cluster_config,
+            READ_RECENT_LOG: read_recent_log,
         }
-        SchemaService for Schemas(operations.schemas.clone()) => {
-            RegisterSchema: register_schema,
-            FindSchema: find_schema,
-            CheckSchema: check_schema,
-            GetSchema: get_schema,
-            GetSchemaVersion: get_schema_version,
-            ListSchemaVersions: list_schema_versions,
-            DeleteSchemaVersions: delete_schema_versions,
-            GetSchemaSettings: get_schema_settings,
-            AlterSchemaSettings: alter_schema_settings,
-            FinishSchemaImport: finish_schema_import,
+        schema_service for Schemas(operations.schemas.clone()) => {
+            REGISTER_SCHEMA: register_schema,
+            FIND_SCHEMA: find_schema,
+            CHECK_SCHEMA: check_schema,
+            GET_SCHEMA: get_schema,
+            GET_SCHEMA_VERSION: get_schema_version,
+            LIST_SCHEMA_VERSIONS: list_schema_versions,
+            DELETE_SCHEMA_VERSIONS: delete_schema_versions,
+            GET_SCHEMA_SETTINGS: get_schema_settings,
+            ALTER_SCHEMA_SETTINGS: alter_schema_settings,
+            FINISH_SCHEMA_IMPORT: finish_schema_import,
         }
-        ScrubService for Scrub(operations.scrubbing.clone()) => { Scrub: scrub }
-        SlowLogService for SlowLog(cluster()) => { ListSlowOperations: list_slow_operations }
-        TransactionsService for Transactions(operations.transactions.clone()) => {
-            EndTransaction: end_transaction,
-            CommitAndProduce: commit_and_produce,
-            ListTransactions: list_transactions,
-            DescribeTransaction: describe_transaction,
-            AbortTransaction: abort_transaction,
+        scrub_service for Scrub(operations.scrubbing.clone()) => { SCRUB: scrub }
+        slow_log_service for SlowLog(cluster()) => { LIST_SLOW_OPERATIONS: list_slow_operations }
+        transactions_service for Transactions(operations.transactions.clone()) => {
+            END_TRANSACTION: end_transaction,
+            COMMIT_AND_PRODUCE: commit_and_produce,
+            LIST_TRANSACTIONS: list_transactions,
+            DESCRIBE_TRANSACTION: describe_transaction,
+            ABORT_TRANSACTION: abort_transaction,
         }
     }
+    methods
 }
 
-/// A service that has a stream is served by its generated code.
-fn services_with_streams(operations: &Operations, stop: &CancellationToken) -> Routes {
-    let produce = Produce {
+fn services_with_streams(operations: &Operations, stop: &CancellationToken) -> Methods {
+    let mut methods = Methods::default();
+
+    let produce = Arc::new(Produce {
         appender: Arc::clone(&operations.appender),
         transactions: operations.transactions.clone(),
-    };
-    let fetch = Fetch(Arc::clone(&operations.reader));
-    let cluster = Cluster(operations.cluster.clone());
-    let auth = Auth {
+    });
+    unary_methods!(methods, v1::produce_service, ANY_SIZE, Arc::clone(&produce) => {
+        INIT_PRODUCER_ID: init_producer_id,
+        PRODUCE: produce,
+    });
+    methods.bidi_streaming(&PRODUCE_STREAM, ANY_SIZE, &produce, |produce, request| {
+        Box::pin(produce.produce_stream(request))
+    });
+
+    let fetch = Arc::new(Fetch(Arc::clone(&operations.reader)));
+    unary_methods!(methods, v1::fetch_service, ANY_SIZE, Arc::clone(&fetch) => { FETCH: fetch });
+    methods.bidi_streaming(&SUBSCRIBE, ANY_SIZE, &fetch, |fetch, request| {
+        Box::pin(fetch.subscribe(request))
+    });
+
+    let cluster = Arc::new(Cluster(operations.cluster.clone()));
+    unary_methods!(methods, v1::cluster_service, ANY_SIZE, Arc::clone(&cluster) => {
+        GET_METADATA: get_metadata,
+        DESCRIBE_CLUSTER: describe_cluster,
+    });
+    methods.server_streaming(&WATCH_METADATA, ANY_SIZE, &cluster, |cluster, request| {
+        Box::pin(cluster.watch_metadata(request))
+    });
+
+    let auth = Arc::new(Auth {
         authenticator: Arc::clone(&operations.authenticator),
         authorizer: Arc::clone(&operations.authorizer),
         stop: stop.clone(),
-    };
-    Routes::new(ProduceServiceServer::new(produce).max_decoding_message_size(ANY_SIZE))
-        .add_service(FetchServiceServer::new(fetch).max_decoding_message_size(ANY_SIZE))
-        .add_service(ClusterServiceServer::new(cluster).max_decoding_message_size(ANY_SIZE))
-        .add_service(AuthServiceServer::new(auth))
+    });
+    unary_methods!(methods, v1::auth_service, DEFAULT_MESSAGE_BYTES, Arc::clone(&auth) => {
+        WHO_AM_I: who_am_i,
+    });
+    methods.bidi_streaming(&LOGIN, DEFAULT_MESSAGE_BYTES, &auth, |auth, request| {
+        Box::pin(auth.login(request))
+    });
+    methods
 }

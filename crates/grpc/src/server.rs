@@ -7,11 +7,12 @@ use futures::future::BoxFuture;
 use highwater_config::Http2Config;
 use highwater_net::login::Authenticator;
 use highwater_net::schema::client_files;
-use highwater_net::{Authentication, GateLayer, Listener};
+use highwater_net::{Authentication, GateLayer, Listener, Methods, serve_grpc};
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
+use tower::Layer as _;
+use tower::util::BoxCloneService;
 use tracing::warn;
 
 /// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
@@ -25,7 +26,7 @@ pub fn serve(
     listeners: Vec<Listener>,
     authenticator: Arc<Authenticator>,
     gate: GateLayer,
-    routes: Routes,
+    mut methods: Methods,
     stop: &CancellationToken,
 ) -> (HealthReporter, BoxFuture<'static, ()>) {
     let (reporter, health) = tonic_health::server::health_reporter();
@@ -41,16 +42,14 @@ pub fn serve(
     let v1alpha = reflection()
         .build_v1alpha()
         .expect("the compiled protos are a descriptor set");
-    let routes = routes
-        .add_service(health)
-        .add_service(v1)
-        .add_service(v1alpha)
-        .prepare();
+    methods.service(health);
+    methods.service(v1);
+    methods.service(v1alpha);
     let millis = |value: u32| Some(Duration::from_millis(u64::from(value)));
     // HTTP/2 itself refuses larger headers without saying why; the gate says why at the configured
     // limit.
     let hard_metadata_bytes = http2.max_metadata_bytes.saturating_mul(4);
-    let serving = tonic::transport::Server::builder()
+    let server = tonic::transport::Server::builder()
         .initial_stream_window_size(http2.stream_window_bytes)
         .initial_connection_window_size(http2.connection_window_bytes)
         .max_frame_size(FRAME_BYTES)
@@ -58,17 +57,12 @@ pub fn serve(
         .max_concurrent_streams(http2.max_concurrent_streams)
         .http2_keepalive_interval(millis(http2.keepalive_interval_ms))
         .http2_keepalive_timeout(millis(http2.keepalive_timeout_ms))
-        .http2_max_header_list_size(hard_metadata_bytes)
-        .layer(tower::layer::layer_fn(move |gate| Authentication {
-            gate,
-            authenticator: Arc::clone(&authenticator),
-        }))
-        .layer(gate)
-        .serve_with_incoming_shutdown(
-            routes,
-            futures::stream::select_all(listeners),
-            stop.clone().cancelled_owned(),
-        );
+        .http2_max_header_list_size(hard_metadata_bytes);
+    let service = BoxCloneService::new(Authentication {
+        gate: gate.layer(methods),
+        authenticator,
+    });
+    let serving = serve_grpc(server, service, listeners, Some(stop.clone()));
     let serving = Box::pin(async move {
         if let Err(error) = serving.await {
             warn!(%error, "the client listener failed");

@@ -15,18 +15,19 @@ use highwater_controller::wire::{
     decode_registration, encode_brokers, encode_cluster_id, encode_registration,
 };
 use highwater_controller::{self as controller, ClusterView, Command, Registration};
-use highwater_net::ConnectionInfo;
+use highwater_net::{ConnectionInfo, Methods};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
-use wire::controller_service_server::ControllerService;
 use wire::peer_service_client::PeerServiceClient;
 
 use crate::joining::check_feature_level;
 
 /// How long a broker that joins may take to confirm its forwarded registration.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes of a command for the controller. A restore carries the image of a whole cluster.
+const MAX_COMMAND_BYTES: usize = 64 << 20;
 
 /// Answers other brokers for the controller.
 pub(super) struct Controller {
@@ -59,6 +60,17 @@ impl Controller {
             Reason::ClusterAuthorizationFailed,
             format!("this broker belongs to cluster {own}, the caller to another"),
         ))
+    }
+
+    /// Refuses callers that are not members of this cluster.
+    fn check_caller<T>(
+        &self,
+        request: &Request<T>,
+        cluster_id: &[u8],
+        asking: u32,
+    ) -> Result<(), ApiError> {
+        self.check_cluster(cluster_id)?;
+        check_member(request.extensions().get(), asking, &self.cluster.image())
     }
 
     /// Checks that the broker `asking` may send the command over its connection, and returns the
@@ -133,8 +145,23 @@ fn invalid(problem: impl std::fmt::Display) -> ApiError {
     )
 }
 
-#[tonic::async_trait]
-impl ControllerService for Controller {
+impl Controller {
+    /// Adds the service's methods. They check their senders themselves, because a broker calls
+    /// some of them before it is a member of the cluster.
+    pub(super) fn add_to(self, methods: &mut Methods) {
+        highwater_net::unary_methods! {
+            methods, wire::controller_service, MAX_COMMAND_BYTES, Arc::new(self) => {
+                EXECUTE: execute,
+                BARRIER: barrier,
+                JOIN: join,
+                EXAMINE_REPLICA: examine_replica,
+                TRANSFER_LEADER: transfer_leader,
+                DESCRIBE_QUORUM: describe_quorum,
+                AWAIT_IMAGE: await_image,
+            }
+        }
+    }
+
     async fn execute(
         &self,
         request: Request<wire::ExecuteRequest>,
@@ -160,12 +187,8 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::BarrierRequest>,
     ) -> Result<Response<wire::BarrierResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        self.check_cluster(&asked.cluster_id)?;
-        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        let asked = request.get_ref();
+        self.check_caller(&request, &asked.cluster_id, asked.asking_broker_id)?;
         let answered = self.client.barrier_here().await?;
         Ok(Response::new(wire::BarrierResponse {
             metadata_version: answered.metadata_version,
@@ -176,12 +199,8 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::ExamineReplicaRequest>,
     ) -> Result<Response<wire::ExamineReplicaResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        self.check_cluster(&asked.cluster_id)?;
-        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        let asked = request.get_ref();
+        self.check_caller(&request, &asked.cluster_id, asked.asking_broker_id)?;
         let request = request.into_inner();
         let topic = TopicId::from_slice(&request.topic_id).ok_or_else(|| invalid("no topic"))?;
         let (index, replica) = (
@@ -197,12 +216,8 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        self.check_cluster(&asked.cluster_id)?;
-        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        let asked = request.get_ref();
+        self.check_caller(&request, &asked.cluster_id, asked.asking_broker_id)?;
         let (group, to) = (GroupId(asked.group_id), ReplicaId(asked.to_replica_id));
         self.client.transfer_leader_here(group, to)?;
         Ok(Response::new(wire::TransferLeaderResponse {}))
@@ -212,12 +227,8 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::DescribeQuorumRequest>,
     ) -> Result<Response<wire::DescribeQuorumResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        self.check_cluster(&asked.cluster_id)?;
-        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        let asked = request.get_ref();
+        self.check_caller(&request, &asked.cluster_id, asked.asking_broker_id)?;
         Ok(Response::new(self.client.quorum_here().await?))
     }
 
@@ -225,9 +236,8 @@ impl ControllerService for Controller {
         &self,
         request: Request<wire::AwaitImageRequest>,
     ) -> Result<Response<wire::AwaitImageResponse>, Status> {
-        let (asked, origin) = (request.get_ref(), request.extensions().get());
-        self.check_cluster(&asked.cluster_id)?;
-        check_member(origin, asked.asking_broker_id, &self.cluster.image())?;
+        let asked = request.get_ref();
+        self.check_caller(&request, &asked.cluster_id, asked.asking_broker_id)?;
         self.client.await_image_here(asked.metadata_version).await?;
         Ok(Response::new(wire::AwaitImageResponse {}))
     }

@@ -12,9 +12,8 @@ use highwater_cluster::peer::{self, LocalBroker, Peers, PeersSpec, RUNNING_AT, T
 use highwater_cluster::startup::{Directory, Refusal};
 use highwater_cluster::trusted_clock::TrustedClock;
 use highwater_cluster::{
-    ControllerClient, Coordination, DiskSurvey, Evictions, MAX_QUEUE_MESSAGE_BYTES,
-    MAX_SCHEMA_LOG_MESSAGE_BYTES, MemberOwners, Partitions, QueueLeaders, Ranges, Relay, SchemaLog,
-    TransactionSteps, Watermarks,
+    ControllerClient, Coordination, DiskSurvey, Evictions, MemberOwners, Partitions, PeerServices,
+    QueueLeaders, Relay, SchemaLog, TransactionSteps,
 };
 use highwater_config::{Config, LiveConfig};
 use highwater_consensus::Clock;
@@ -26,16 +25,6 @@ use highwater_net::health::{Health, Readiness};
 use highwater_net::metrics::{self, Metrics};
 use highwater_partition::{Leaderships, ProducerBudget, Tier};
 use highwater_proto::BrokerId;
-use highwater_proto::internal::v1::bucket_service_server::BucketServiceServer;
-use highwater_proto::internal::v1::controller_service_server::ControllerServiceServer;
-use highwater_proto::internal::v1::disk_service_server::DiskServiceServer;
-use highwater_proto::internal::v1::point_service_server::PointServiceServer;
-use highwater_proto::internal::v1::queue_leader_service_server::QueueLeaderServiceServer;
-use highwater_proto::internal::v1::range_service_server::RangeServiceServer;
-use highwater_proto::internal::v1::relay_service_server::RelayServiceServer;
-use highwater_proto::internal::v1::schema_log_service_server::SchemaLogServiceServer;
-use highwater_proto::internal::v1::transaction_service_server::TransactionServiceServer;
-use highwater_proto::internal::v1::watermark_service_server::WatermarkServiceServer;
 use highwater_remote::{Bucket, Cache};
 use highwater_storage::{Part, Store};
 use rand::Rng as _;
@@ -53,11 +42,6 @@ use super::{
     Error, Node, auth_comparison, controller_service, copies, due_moves, live_config,
     note_displacement, removal,
 };
-
-/// Bytes of one step of a transaction, which may carry all offsets of a commit.
-const MAX_STEP_BYTES: usize = 64 << 20;
-/// Bytes of a command for the controller. A restore carries the image of a whole cluster.
-const MAX_COMMAND_BYTES: usize = 64 << 20;
 
 /// A node whose shards are running. A failed or cancelled start drops it, which stops everything
 /// started so far.
@@ -162,51 +146,36 @@ impl Running {
     }
 
     fn answer_brokers(&self, listener: Listener) {
-        let answering = controller_service::Controller {
+        let mut methods = self.peers.services(Arc::new(self.shards.clone()));
+        let controller = controller_service::Controller {
             client: self.controller.clone(),
             cluster: Arc::clone(&self.cluster),
             peers: self.peers.clone(),
         };
-        let transactions = TransactionServiceServer::new(self.transaction_steps())
-            .max_decoding_message_size(MAX_STEP_BYTES);
-        let log = SchemaLog::new(
-            self.partitions(),
-            self.peers.clone(),
-            self.controller.clone(),
-        );
-        let schemas = SchemaLogServiceServer::new(log)
-            .max_decoding_message_size(MAX_SCHEMA_LOG_MESSAGE_BYTES);
-        let queues = QueueLeaderServiceServer::new(self.queue_leaders())
-            .max_decoding_message_size(MAX_QUEUE_MESSAGE_BYTES);
-        let services = self
-            .peers
-            .services(Arc::new(self.shards.clone()))
-            .add_service(
-                ControllerServiceServer::new(answering)
-                    .max_decoding_message_size(MAX_COMMAND_BYTES),
-            )
-            .add_service(PointServiceServer::new(self.point_steps.clone()))
-            .add_service(transactions)
-            .add_service(schemas)
-            .add_service(queues)
-            .add_service(DiskServiceServer::new(self.disk_survey()))
-            .add_service(BucketServiceServer::new(Evictions {
+        controller.add_to(&mut methods);
+        self.point_steps.add_to(&mut methods);
+        let services = PeerServices {
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            disks: self.disk_survey(),
+            evictions: Evictions {
                 hosted: Arc::clone(&self.hosted),
                 cluster: Arc::clone(&self.cluster),
                 peers: self.peers.clone(),
-            }))
-            .add_service(RelayServiceServer::new(self.relay.clone()))
-            .add_service(RangeServiceServer::new(Ranges {
-                hosted: Arc::clone(&self.hosted),
-                cluster: Arc::clone(&self.cluster),
-            }))
-            .add_service(WatermarkServiceServer::new(Watermarks {
-                hosted: Arc::clone(&self.hosted),
-                cluster: Arc::clone(&self.cluster),
-            }));
+            },
+            queues: self.queue_leaders(),
+            relay: self.relay.clone(),
+            schemas: SchemaLog::new(
+                self.partitions(),
+                self.peers.clone(),
+                self.controller.clone(),
+            ),
+            transactions: self.transaction_steps(),
+        };
+        services.add_to(&mut methods);
         let counting = self.peers.counting();
         self.tasks
-            .spawn_until(|stop| peer::serve(listener, services, counting, stop));
+            .spawn_until(|stop| peer::serve(listener, methods, counting, stop));
         let (shards, cluster) = (Arc::new(self.shards.clone()), Arc::clone(&self.cluster));
         self.tasks
             .spawn_until(|stop| self.peers.clone().run(shards, cluster, stop));

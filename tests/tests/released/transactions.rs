@@ -32,10 +32,9 @@ async fn a_directory_with_transactions_opens_whole() {
             owner: Some(v1::TransactionOwner { owner }),
             producer: None,
         };
-        let service = TransactionsServiceClient::connect(format!("http://{}", broker.address()));
-        service
-            .await
-            .unwrap()
+        let address = format!("http://{}", broker.address());
+        let endpoint = tonic::transport::Endpoint::from_shared(address).unwrap();
+        TransactionsServiceClient::new(endpoint.connect().await.unwrap())
             .abort_transaction(request)
             .await
             .unwrap();

@@ -26,7 +26,7 @@ use highwater_controller::{
 };
 use highwater_machines::{self as replica, GroupMachine, Hosted};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, Reason, never_left};
+use highwater_proto::{ApiError, BrokerId, Reason, boxed, never_left};
 use tokio::time::Instant;
 use tracing::debug;
 use uuid::Uuid;
@@ -112,6 +112,7 @@ impl ControllerClient {
     /// # Errors
     /// What the controller refuses; `NOT_CONTROLLER` when none was found in time;
     /// `REQUEST_TIMED_OUT` and others that are not definite when the outcome is not known.
+    #[boxed]
     pub async fn ask(&self, command: Command) -> Result<Response, ApiError> {
         let deadline = Instant::now() + self.timeout;
         let answered = match self.put(&Question::Execute(command), deadline).await {
@@ -133,6 +134,7 @@ impl ControllerClient {
     /// # Errors
     /// `NOT_CONTROLLER` when no controller was found in time, `BROKER_NOT_AVAILABLE` when this
     /// broker lags behind it.
+    #[boxed]
     pub async fn read_barrier(&self) -> Result<Arc<ClusterImage>, ApiError> {
         let lagging = || {
             ApiError::new(
@@ -170,6 +172,7 @@ impl ControllerClient {
 
     /// Waits briefly until this broker knows all acknowledged changes, so that a client reads here
     /// what it wrote through another broker. Without a controller, reads use the local metadata.
+    #[boxed]
     pub async fn catch_up(&self) {
         if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
             debug!(%error, "answering from metadata that may be stale");
@@ -193,6 +196,7 @@ impl ControllerClient {
     ///
     /// # Errors
     /// As [`ask`](Self::ask), and `NOT_CONTROLLER` at once.
+    #[boxed]
     pub async fn execute_here(&self, command: Command) -> Result<ControllerReply, ApiError> {
         let command = match command {
             Command::RecoverPartition(recover) => {
@@ -224,6 +228,7 @@ impl ControllerClient {
     ///
     /// # Errors
     /// `NOT_CONTROLLER` if it is not, or did not hear from a majority in time.
+    #[boxed]
     pub async fn barrier_here(&self) -> Result<ControllerReply, ApiError> {
         let by = Instant::now() + self.timeout;
         match self.shards.confirm_leadership(CONTROLLER_GROUP, by).await {

@@ -8,15 +8,11 @@ use highwater_consensus::GroupId;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{Absence, BalancePlan, ClusterImage, ClusterView, Disks};
 use highwater_machines::{Hosted, HostedPartition};
-use highwater_net::ConnectionInfo;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 use highwater_storage::{Offset, Store};
-use tonic::{Request, Response, Status};
 use wire::disk_service_client::DiskServiceClient;
-use wire::disk_service_server::DiskService;
 
-use super::watermarks::check_sender;
 use crate::peer::Peers;
 
 /// How long a broker may take to describe its disk.
@@ -39,6 +35,7 @@ impl DiskSurvey {
     ///
     /// # Errors
     /// `BROKER_NOT_AVAILABLE` if a broker that is up does not describe its disk.
+    #[boxed]
     pub async fn plan(
         &self,
         image: &Arc<ClusterImage>,
@@ -54,6 +51,7 @@ impl DiskSurvey {
     ///
     /// # Errors
     /// As [`plan`](Self::plan).
+    #[boxed]
     pub async fn survey(
         &self,
         image: &ClusterImage,
@@ -141,18 +139,11 @@ async fn blocking<T: Send + 'static>(
     })
 }
 
-#[tonic::async_trait]
-impl DiskService for DiskSurvey {
-    async fn describe_disk(
+impl DiskSurvey {
+    pub(super) async fn describe_disk(
         &self,
-        request: Request<wire::DescribeDiskRequest>,
-    ) -> Result<Response<wire::DescribeDiskResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
-        check_sender(&self.cluster, origin, sender)?;
-        Ok(Response::new(self.describe().await?))
+        _request: wire::DescribeDiskRequest,
+    ) -> Result<wire::DescribeDiskResponse, ApiError> {
+        self.describe().await
     }
 }

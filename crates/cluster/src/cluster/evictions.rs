@@ -13,14 +13,12 @@ use highwater_machines::{Hosted, HostedPartition};
 use highwater_partition::LostObject;
 use highwater_partition::remote::Object;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, boxed};
 use tokio::time::timeout;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 use tracing::debug;
 use wire::bucket_service_client::BucketServiceClient;
-use wire::bucket_service_server::BucketService;
 
-use super::watermarks::check_sender;
 use crate::peer::Peers;
 
 /// How long another broker may take to answer.
@@ -39,6 +37,7 @@ impl Evictions {
     ///
     /// # Errors
     /// `BROKER_NOT_AVAILABLE` if none is found, and a broker does not answer.
+    #[boxed]
     pub async fn find(
         &self,
         topic: &Topic,
@@ -123,32 +122,26 @@ pub async fn report_lost_chunk(
     debug!(partition = ?here, %broker, ?answer, "a lost chunk was reported");
 }
 
-#[tonic::async_trait]
-impl BucketService for Evictions {
-    async fn find_evicted(
+impl Evictions {
+    pub(super) async fn find_evicted(
         &self,
-        request: Request<wire::FindEvictedRequest>,
-    ) -> Result<Response<wire::FindEvictedResponse>, Status> {
-        let asked = request.get_ref();
-        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
-        check_sender(&self.cluster, request.extensions().get(), sender)?;
-        let found = TopicId::from_slice(&asked.topic_id).and_then(|topic| self.find_here(topic));
+        request: wire::FindEvictedRequest,
+    ) -> Result<wire::FindEvictedResponse, Status> {
+        let found = TopicId::from_slice(&request.topic_id).and_then(|topic| self.find_here(topic));
         let partition = found.map(|index| index.0);
-        Ok(Response::new(wire::FindEvictedResponse { partition }))
+        Ok(wire::FindEvictedResponse { partition })
     }
 
     /// The replica takes the chunk for lost until it has read it, or has written it again.
-    async fn report_lost_chunk(
+    pub(super) async fn report_lost_chunk(
         &self,
-        request: Request<wire::ReportLostChunkRequest>,
-    ) -> Result<Response<wire::ReportLostChunkResponse>, Status> {
-        let asked = request.get_ref();
-        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
-        check_sender(&self.cluster, request.extensions().get(), sender)?;
-        let object = Object::decode(asked.chunk.clone().unwrap_or_default(), None);
+        request: wire::ReportLostChunkRequest,
+    ) -> Result<wire::ReportLostChunkResponse, Status> {
+        let object = Object::decode(request.chunk.unwrap_or_default(), None);
         let object = object.map_err(Status::invalid_argument)?;
-        let (hosted, index) = (self.hosted.load(), PartitionIndex(asked.partition));
-        let here = TopicId::from_slice(&asked.topic_id).and_then(|topic| hosted.get(topic, index));
+        let (hosted, index) = (self.hosted.load(), PartitionIndex(request.partition));
+        let here =
+            TopicId::from_slice(&request.topic_id).and_then(|topic| hosted.get(topic, index));
         let start = object.span.offsets.start;
         if let Some(here) = here
             && let first = start.max(here.shared.log_start())
@@ -156,10 +149,10 @@ impl BucketService for Evictions {
             && here.shared.remote().holds(first)
             && here.log.local_start() <= first
         {
-            let reason = format!("broker {} cannot read it", asked.asking_broker_id);
+            let reason = format!("broker {} cannot read it", request.asking_broker_id);
             here.shared
                 .set_lost_object(Some(LostObject { object, reason }));
         }
-        Ok(Response::new(wire::ReportLostChunkResponse {}))
+        Ok(wire::ReportLostChunkResponse {})
     }
 }

@@ -4,46 +4,47 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use highwater_consensus::machine::Refusal;
 use highwater_consensus::{Acks, Reply};
 use highwater_controller::wire::encode_cluster_id;
 use highwater_coordinator::PendingControl;
-use highwater_coordinator::share::{Confirmed, Outcome};
+use highwater_coordinator::share::Outcome;
 use highwater_machines::{self as replica, HostedPartition, PartitionName, unknown_topic_id};
-use highwater_net::ConnectionInfo;
 use highwater_partition::{self as partition, FirstSequence, PartitionRole, PartitionShared};
 use highwater_proto::batch;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::queue::{Confirmation, Control};
+use highwater_proto::rpc::{DEFAULT_MESSAGE_BYTES, Unary};
 use highwater_proto::transaction::decode_partition;
 use highwater_proto::v1::{QueueObstacle, QueueState};
-use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, Reason, TopicIdPartition, boxed};
 use highwater_storage::{Offset, Term};
 use highwater_topic::{MAX_BATCH_BYTES, ShareConfig};
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, sleep, timeout};
-use tonic::{Request, Response, Status};
-use wire::queue_leader_service_client::QueueLeaderServiceClient;
-use wire::queue_leader_service_server::QueueLeaderService;
+use tokio::time::Instant;
+use wire::queue_leader_service::{APPEND_DEAD_LETTERS, CONTROL_QUEUE, READ_QUEUE};
 
+use super::leader_call::{CallError, CallPolicy, LeaderMethod, LocalHandler, Retry, Target};
 use super::queue_starts;
-use super::watermarks::check_sender;
 use super::{Partitions, high_watermark, unexpected};
 use crate::api_error;
-use crate::peer::{CountedChannel, Peers};
+use crate::peer::Peers;
 use crate::trusted_clock::TrustedClock;
 
 /// Bytes of a message with a batch of dead letters, and of a batch's records when it is searched.
-pub const MAX_QUEUE_MESSAGE_BYTES: usize = MAX_BATCH_BYTES as usize + (1 << 20);
+pub(super) const MAX_QUEUE_MESSAGE_BYTES: usize = MAX_BATCH_BYTES as usize + (1 << 20);
 /// The time that a leader gets to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 /// Memory of a control, for the mailbox.
 const CONTROL_BYTES: usize = 512;
-/// How often, and with which pause, a call looks for the leader.
-const ATTEMPTS: usize = 3;
-const SEARCH_PAUSE: Duration = Duration::from_millis(50);
-
-type Client = QueueLeaderServiceClient<CountedChannel>;
+const POLICY: CallPolicy = CallPolicy {
+    target: Target::LeaderOrReplica,
+    retry: Retry::Attempts(3),
+    timeout: ANSWER_LIMIT,
+    times_out_locally: true,
+    max_response_bytes: DEFAULT_MESSAGE_BYTES,
+};
 
 /// Asks the leader, and answers other brokers if this one is that.
 #[derive(Clone)]
@@ -58,21 +59,22 @@ impl QueueLeaders {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_ID`; `LIMIT_EXCEEDED` if the partition has too many queues; retriable ones.
+    #[boxed]
     pub async fn control(&self, pending: &PendingControl) -> Result<Outcome, ApiError> {
-        let (target, control, confirmed) = (pending.partition, &pending.control, pending.confirmed);
-        let there = |mut client: Client, target| async move {
-            let answer = client.control_queue(wire::ControlQueueRequest {
-                target,
-                control: Some(control.into()),
-                confirmed: confirmed.map(Into::into),
-            });
-            let answer = answer.await?.into_inner();
-            let (generation, start) = (answer.generation, answer.start_offset);
-            let term = (answer.term != 0).then_some(Term(answer.term));
-            Ok((Confirmation { generation, start }, term))
+        let request = wire::ControlQueueRequest {
+            target: Some(self.target(pending.partition)),
+            control: Some((&pending.control).into()),
+            confirmed: pending.confirmed.map(Into::into),
         };
-        let here = || self.control_here(target, control.clone(), confirmed);
-        let (confirmation, term) = self.at_leader(target, here, there).await?;
+        let local = |request| self.control_queue(request).boxed();
+        let response = self
+            .call(pending.partition, &CONTROL_QUEUE, &local, request)
+            .await?;
+        let confirmation = Confirmation {
+            generation: response.generation,
+            start: response.start_offset,
+        };
+        let term = Some(Term(response.term)).filter(|term| term.0 != 0);
         Ok(Outcome::At(confirmation, term))
     }
 
@@ -80,78 +82,71 @@ impl QueueLeaders {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_ID`; why the leader does not answer.
+    #[boxed]
     pub async fn state(
         &self,
         target: TopicIdPartition,
         group: &str,
     ) -> Result<Option<QueueState>, ApiError> {
-        let there = |mut client: Client, target| async move {
-            let group = group.to_owned();
-            let answer = client.read_queue(wire::ReadQueueRequest { target, group });
-            Ok(answer.await?.into_inner().state)
+        let request = wire::ReadQueueRequest {
+            target: Some(self.target(target)),
+            group: group.to_owned(),
         };
-        let here = || self.state_here(target, group);
-        self.at_leader(target, here, there).await
+        let local = |request| self.read_queue(request).boxed();
+        Ok(self.call(target, &READ_QUEUE, &local, request).await?.state)
     }
 
     /// Appends the batch of an idempotent producer, unless it is stored already.
     ///
     /// # Errors
     /// Those of a produce request.
+    #[boxed]
     pub async fn append(&self, target: TopicIdPartition, batch: &Bytes) -> Result<(), ApiError> {
-        let there = |mut client: Client, target| async move {
-            let batch = batch.clone();
-            let request = wire::AppendDeadLettersRequest { target, batch };
-            client.append_dead_letters(request).await?;
-            Ok(())
+        let request = wire::AppendDeadLettersRequest {
+            target: Some(self.target(target)),
+            batch: batch.clone(),
         };
-        let here = || self.append_here(target, batch.clone());
-        self.at_leader(target, here, there).await
+        let local = |request| self.append_dead_letters(request).boxed();
+        self.call(target, &APPEND_DEAD_LETTERS, &local, request)
+            .await?;
+        Ok(())
     }
 
-    async fn at_leader<T, H, R>(
-        &self,
-        target: TopicIdPartition,
-        here: impl Fn() -> H,
-        there: impl Fn(Client, Option<wire::QueueTarget>) -> R,
-    ) -> Result<T, ApiError>
-    where
-        H: Future<Output = Result<T, ApiError>>,
-        R: Future<Output = Result<T, ApiError>>,
-    {
-        let me = self.partitions.me();
-        let mut attempt = 0;
-        loop {
-            if self
-                .partitions
-                .cluster
-                .image()
-                .topic(target.topic)
-                .is_none()
-            {
-                return Err(unknown_topic_id(target.topic));
-            }
-            let broker = self.partitions.broker_to_ask(target, attempt);
-            let asking = async {
-                if broker == me {
-                    return here().await;
-                }
-                let named = wire::QueueTarget {
-                    cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
-                    asking_broker_id: me.0,
-                    partition: Some(target.into()),
-                };
-                there(Client::new(self.peers.channel(broker)?), Some(named)).await
-            };
-            let Ok(answer) = timeout(ANSWER_LIMIT, asking).await else {
-                return Err(api_error::of_raft(&Refusal::Indefinite));
-            };
-            attempt += 1;
-            match answer {
-                Err(error) if error.is_retriable() && attempt < ATTEMPTS => {}
-                answer => return answer,
-            }
-            sleep(SEARCH_PAUSE).await;
+    fn target(&self, partition: TopicIdPartition) -> wire::QueueTarget {
+        wire::QueueTarget {
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: self.partitions.me().0,
+            partition: Some(partition.into()),
+        }
+    }
+
+    async fn call<'a, Q: Clone, R>(
+        &'a self,
+        partition: TopicIdPartition,
+        remote: &'a Unary<Q, R>,
+        local: LocalHandler<'a, Q, R>,
+        request: Q,
+    ) -> Result<R, ApiError> {
+        let method = LeaderMethod {
+            partitions: &self.partitions,
+            peers: &self.peers,
+            remote,
+            local,
+            policy: POLICY,
+        };
+        self.check_topic(partition)?;
+        let result = method.call_leader(partition, request).await;
+        if matches!(&result, Err(CallError::Failed(error)) if error.is_retriable()) {
+            // No retry helps if the topic was deleted during the call.
+            self.check_topic(partition)?;
+        }
+        Ok(result?)
+    }
+
+    fn check_topic(&self, partition: TopicIdPartition) -> Result<(), ApiError> {
+        match self.partitions.cluster.image().topic(partition.topic) {
+            Some(_) => Ok(()),
+            None => Err(unknown_topic_id(partition.topic)),
         }
     }
 
@@ -168,12 +163,13 @@ impl QueueLeaders {
         leads.then_some(here).ok_or_else(not_leader)
     }
 
-    async fn control_here(
+    pub(super) async fn control_queue(
         &self,
-        target: TopicIdPartition,
-        mut control: Control,
-        confirmed: Option<Confirmed>,
-    ) -> Result<(Confirmation, Option<Term>), ApiError> {
+        request: wire::ControlQueueRequest,
+    ) -> Result<wire::ControlQueueResponse, ApiError> {
+        let target = partition_of(request.target)?;
+        let mut control = Control::decode(request.control).map_err(malformed)?;
+        let confirmed = request.confirmed.map(Into::into);
         let here = self.led_here(target).await?;
         let PartitionRole::Serving { term } = here.shared.role() else {
             return Err(not_leader());
@@ -182,28 +178,36 @@ impl QueueLeaders {
         let command = partition::Command::ControlQueue(control);
         let answer = here.execute(command, CONTROL_BYTES, Instant::now() + ANSWER_LIMIT);
         match answer.await.map_err(api_error::of_replica)? {
-            partition::Response::QueueControlled(confirmation) => Ok((confirmation, Some(term))),
+            partition::Response::QueueControlled(confirmation) => Ok(wire::ControlQueueResponse {
+                generation: confirmation.generation,
+                start_offset: confirmation.start,
+                term: term.0,
+            }),
             _ => Err(unexpected()),
         }
     }
 
-    async fn state_here(
+    pub(super) async fn read_queue(
         &self,
-        target: TopicIdPartition,
-        group: &str,
-    ) -> Result<Option<QueueState>, ApiError> {
-        let here = self.led_here(target).await?;
+        request: wire::ReadQueueRequest,
+    ) -> Result<wire::ReadQueueResponse, ApiError> {
+        let here = self.led_here(partition_of(request.target)?).await?;
         let confirmed = high_watermark(&here, Offset(u64::MAX)).await;
         confirmed.ok_or_else(not_leader)?;
-        let config = self.partitions.cluster.image().share_config(group);
-        let group = group.to_owned();
+        let group = request.group;
+        let config = self.partitions.cluster.image().share_config(&group);
         let now_ms = self.clock.now_for_delays().map(|now| now.0);
         let describing = spawn_blocking(move || queue_state(&here, &group, &config, now_ms));
-        describing.await.map_err(|_| unexpected())
+        let state = describing.await.map_err(|_| unexpected())?;
+        Ok(wire::ReadQueueResponse { state })
     }
 
-    async fn append_here(&self, target: TopicIdPartition, batch: Bytes) -> Result<(), ApiError> {
-        let here = self.led_here(target).await?;
+    pub(super) async fn append_dead_letters(
+        &self,
+        request: wire::AppendDeadLettersRequest,
+    ) -> Result<wire::AppendDeadLettersResponse, ApiError> {
+        let here = self.led_here(partition_of(request.target)?).await?;
+        let batch = request.batch;
         let header = batch::check_intact(&batch).map_err(|it| ApiError::from(&it))?;
         let min_in_sync = here.shared.config().min_insync_replicas as usize;
         let (bytes, (reply, answer)) = (batch.len(), Reply::once());
@@ -216,22 +220,10 @@ impl QueueLeaders {
         here.send(command, bytes, Acks::Quorum { min_in_sync }, reply);
         match answer.await.unwrap_or(Err(Refusal::Indefinite.into())) {
             Ok(_) | Err(replica::Error::Partition(partition::Error::DuplicateSequence { .. })) => {
-                Ok(())
+                Ok(wire::AppendDeadLettersResponse {})
             }
             Err(error) => Err(api_error::of_replica(error)),
         }
-    }
-
-    fn checked<T>(
-        &self,
-        request: &Request<T>,
-        target: Option<&wire::QueueTarget>,
-    ) -> Result<TopicIdPartition, Status> {
-        let target = target.cloned().unwrap_or_default();
-        let origin = request.extensions().get::<ConnectionInfo>();
-        let sender = (&target.cluster_id[..], target.asking_broker_id);
-        check_sender(&self.partitions.cluster, origin, sender)?;
-        Ok(decode_partition(target.partition).map_err(malformed)?)
     }
 }
 
@@ -310,41 +302,8 @@ pub fn queue_state(
     Some(state)
 }
 
-#[tonic::async_trait]
-impl QueueLeaderService for QueueLeaders {
-    async fn control_queue(
-        &self,
-        request: Request<wire::ControlQueueRequest>,
-    ) -> Result<Response<wire::ControlQueueResponse>, Status> {
-        let target = self.checked(&request, request.get_ref().target.as_ref())?;
-        let request = request.into_inner();
-        let control = Control::decode(request.control).map_err(malformed)?;
-        let confirmed = request.confirmed.map(Into::into);
-        let (confirmation, term) = self.control_here(target, control, confirmed).await?;
-        Ok(Response::new(wire::ControlQueueResponse {
-            generation: confirmation.generation,
-            start_offset: confirmation.start,
-            term: term.map_or(0, |it| it.0),
-        }))
-    }
-
-    async fn read_queue(
-        &self,
-        request: Request<wire::ReadQueueRequest>,
-    ) -> Result<Response<wire::ReadQueueResponse>, Status> {
-        let target = self.checked(&request, request.get_ref().target.as_ref())?;
-        let state = self.state_here(target, &request.into_inner().group).await?;
-        Ok(Response::new(wire::ReadQueueResponse { state }))
-    }
-
-    async fn append_dead_letters(
-        &self,
-        request: Request<wire::AppendDeadLettersRequest>,
-    ) -> Result<Response<wire::AppendDeadLettersResponse>, Status> {
-        let target = self.checked(&request, request.get_ref().target.as_ref())?;
-        self.append_here(target, request.into_inner().batch).await?;
-        Ok(Response::new(wire::AppendDeadLettersResponse {}))
-    }
+fn partition_of(target: Option<wire::QueueTarget>) -> Result<TopicIdPartition, ApiError> {
+    decode_partition(target.and_then(|target| target.partition)).map_err(malformed)
 }
 
 fn not_leader() -> ApiError {

@@ -8,19 +8,16 @@ use bytes::Bytes;
 use highwater_consensus::RepairStep;
 use highwater_controller::ClusterView;
 use highwater_machines::{Hosted, HostedPartition};
-use highwater_net::ConnectionInfo;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_storage::frame::MAX_PAYLOAD_BYTES;
 use highwater_storage::{
     Compaction, Error as StorageError, ExportedFrames, MissingFrames, Offset, RaftIndex,
 };
-use tonic::{Request, Response, Status};
+use tonic::Status;
 use tracing::debug;
 use wire::range_service_client::RangeServiceClient;
-use wire::range_service_server::RangeService;
 
-use super::watermarks::check_sender;
 use crate::peer::Peers;
 
 /// Payload bytes of one answer; a larger frame goes alone.
@@ -31,21 +28,16 @@ const MAX_ANSWER_BYTES: usize = MAX_PAYLOAD_BYTES as usize + (4 << 20);
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 
 /// Answers other brokers for the replicas that are here.
-pub struct Ranges {
-    pub hosted: Arc<Hosted>,
-    pub cluster: Arc<ClusterView>,
+pub(super) struct Ranges {
+    pub(super) hosted: Arc<Hosted>,
+    pub(super) cluster: Arc<ClusterView>,
 }
 
-#[tonic::async_trait]
-impl RangeService for Ranges {
-    async fn fetch_range(
+impl Ranges {
+    pub(super) async fn fetch_range(
         &self,
-        request: Request<wire::FetchRangeRequest>,
-    ) -> Result<Response<wire::FetchRangeResponse>, Status> {
-        let origin = request.extensions().get::<ConnectionInfo>().cloned();
-        let request = request.into_inner();
-        let sender = (&request.cluster_id[..], request.asking_broker_id);
-        check_sender(&self.cluster, origin.as_ref(), sender)?;
+        request: wire::FetchRangeRequest,
+    ) -> Result<wire::FetchRangeResponse, Status> {
         let not_here = || Status::unavailable("the replica is not on this broker");
         let (hosted, index) = (self.hosted.load(), PartitionIndex(request.partition));
         let here = TopicId::from_slice(&request.topic_id)
@@ -65,7 +57,7 @@ impl RangeService for Ranges {
         answer.is_verified =
             request.verify && self.hosted.verifications().is_verified(here, &self.cluster);
         answer.is_damaged = status.failure.is_some() || !here.reader.damaged_ranges().is_empty();
-        Ok(Response::new(answer))
+        Ok(answer)
     }
 }
 

@@ -15,23 +15,23 @@ use highwater_access::{Login, Method, Principal};
 use highwater_config::CLIENT_LISTENER;
 use highwater_controller::ClusterView;
 use highwater_controller::wire::encode_cluster_id;
-use highwater_net::{ConnectionInfo, Relayed, WebClient};
+use highwater_net::{Relayed, WebClient};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::io::{AsyncWriteExt as _, DuplexStream, WriteHalf};
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 use wire::relay_service_client::RelayServiceClient;
-use wire::relay_service_server::RelayService;
 
-use super::watermarks::check_sender;
 use crate::peer::{Channels, Peers};
 
 /// Bytes in flight in one direction of a connection, at each of its ends.
 const BUFFER_BYTES: usize = 128 << 10;
 /// Connections that wait to be accepted.
 const WAITING_CONNECTIONS: usize = 64;
+
+pub(super) type RelayResponses = BoxStream<'static, Result<wire::RelayResponse, Status>>;
 
 /// Makes relayed connections, and takes those of other brokers. Clones share their connections.
 #[derive(Clone)]
@@ -127,37 +127,28 @@ impl Relay {
         let requests = stream::once(future::ready(first)).chain(outgoing).boxed();
         let mut service =
             RelayServiceClient::new(self.peers.channel_among(&self.channels, broker)?);
-        let calling: future::BoxFuture<'_, _> = Box::pin(service.relay(requests));
-        let responses = calling
+        let responses = service
+            .relay(requests)
             .await
             .map_err(|status| unavailable(status.message().to_owned()))?;
         tokio::spawn(deliver(responses.into_inner().map_ok(|it| it.data), sink));
         Ok(here)
     }
-}
 
-#[tonic::async_trait]
-impl RelayService for Relay {
-    type RelayStream = BoxStream<'static, Result<wire::RelayResponse, Status>>;
-
-    async fn relay(
+    /// Accepts a connection that another broker relays for `client`.
+    pub(super) async fn accept(
         &self,
-        request: Request<Streaming<wire::RelayRequest>>,
-    ) -> Result<Response<Self::RelayStream>, Status> {
-        let origin = request.extensions().get::<ConnectionInfo>().cloned();
-        let mut requests = request.into_inner();
-        let first = requests.message().await?.and_then(|first| first.client);
-        let first = first.unwrap_or_default();
-        let sender = (&first.cluster_id[..], first.asking_broker_id);
-        check_sender(&self.cluster, origin.as_ref(), sender)?;
-        let client = decode(&first).ok_or_else(|| {
+        client: &wire::RelayedClient,
+        requests: Streaming<wire::RelayRequest>,
+    ) -> Result<RelayResponses, ApiError> {
+        let client = decode(client).ok_or_else(|| {
             let problem = "the first message names no client that can be relayed";
             ApiError::new(Reason::InvalidRequest, problem)
         })?;
         let (outgoing, sink) = split(self.enter(client).await?);
         tokio::spawn(deliver(requests.map_ok(|it| it.data), sink));
         let responses = outgoing.map(|data| wire::RelayResponse { data });
-        Ok(Response::new(responses.map(Ok).boxed()))
+        Ok(responses.map(Ok).boxed())
     }
 }
 

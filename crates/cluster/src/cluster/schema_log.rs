@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use highwater_consensus::machine::Refusal;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{
@@ -12,30 +13,26 @@ use highwater_controller::{
     default_replication_factor,
 };
 use highwater_machines::{HostedPartition, PartitionName};
-use highwater_net::ConnectionInfo;
 use highwater_partition as partition;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicIdPartition, batch};
+use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition, batch, boxed};
 use highwater_storage::{FrameKind, Offset};
-use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Request, Response, Status};
+use tokio::time::Instant;
 use tracing::info;
-use wire::schema_log_service_client::SchemaLogServiceClient;
-use wire::schema_log_service_server::SchemaLogService;
+use wire::schema_log_service::{APPEND_TO_SCHEMA_LOG, READ_SCHEMA_LOG};
 
-use super::watermarks::check_sender;
+use super::leader_call::{CallError, CallPolicy, LeaderMethod, Retry, Target};
 use super::{ControllerClient, Partitions, unexpected};
 use crate::api_error;
-use crate::peer::{CountedChannel, Peers};
+use crate::peer::Peers;
 
 /// Bytes of a batch of the log, and of a message that holds one.
 const MAX_BATCH_BYTES: u32 = 16 << 20;
-pub const MAX_SCHEMA_LOG_MESSAGE_BYTES: usize = 2 * MAX_BATCH_BYTES as usize;
+pub(super) const MAX_SCHEMA_LOG_MESSAGE_BYTES: usize = 2 * MAX_BATCH_BYTES as usize;
 const PIECE_BYTES: u64 = 1 << 20;
 /// The time that one broker gets to answer a read.
 const ATTEMPT: Duration = Duration::from_secs(2);
 const APPEND_LIMIT: Duration = Duration::from_secs(5);
-const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 
 const PLACE: TopicIdPartition = TopicIdPartition {
     topic: SCHEMAS_TOPIC_ID,
@@ -72,6 +69,7 @@ impl SchemaLog {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if a user's topic has its name; those of a read barrier.
+    #[boxed]
     pub async fn exists(&self, by: Instant) -> Result<bool, ApiError> {
         let mut image = self.partitions.cluster.image();
         if image.topic(SCHEMAS_TOPIC_ID).is_none() {
@@ -126,69 +124,65 @@ impl SchemaLog {
     ///
     /// # Errors
     /// `LEADER_NOT_AVAILABLE` if no leader answered before `by`; `DATA_LOSS`.
+    #[boxed]
     pub async fn read(
         &self,
         offset: u64,
         by: Instant,
     ) -> Result<wire::ReadSchemaLogResponse, ApiError> {
-        let mut attempt = 0;
-        loop {
-            let until = by.min(Instant::now() + ATTEMPT);
-            let reading = self.read_at(self.partitions.broker_to_ask(PLACE, attempt), offset);
-            let cause = match timeout_at(until, reading).await {
-                Ok(Err(error)) if error.is_retriable() => error.message,
-                Ok(answered) => return answered,
-                Err(_) => "no answer in time".to_owned(),
-            };
-            if Instant::now() + SEARCH_PAUSE >= by {
-                return Err(no_schema_leader(&cause));
-            }
-            sleep(SEARCH_PAUSE).await;
-            attempt += 1;
-        }
+        let request = wire::ReadSchemaLogRequest {
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: self.partitions.me().0,
+            offset,
+        };
+        let method = LeaderMethod {
+            partitions: &self.partitions,
+            peers: &self.peers,
+            remote: &READ_SCHEMA_LOG,
+            local: &|request| self.read_schema_log(request).boxed(),
+            policy: CallPolicy {
+                target: Target::LeaderOrReplica,
+                retry: Retry::Until(by),
+                timeout: ATTEMPT,
+                times_out_locally: true,
+                max_response_bytes: MAX_SCHEMA_LOG_MESSAGE_BYTES,
+            },
+        };
+        let result = method.call_leader(PLACE, request).await;
+        result.map_err(|error| match error {
+            CallError::Failed(error) if error.is_retriable() => no_schema_leader(&error.message),
+            CallError::Failed(error) => error,
+            CallError::NoResponse => no_schema_leader("no answer in time"),
+        })
     }
 
     /// Appends a batch if the log ends at `offset`, and returns whether it did.
     ///
     /// # Errors
     /// Those of a produce request.
+    #[boxed]
     pub async fn append(&self, offset: u64, batch: Bytes) -> Result<bool, ApiError> {
-        let broker = self.partitions.broker_to_ask(PLACE, 0);
-        if broker == self.partitions.me() {
-            return self.append_here(offset, batch).await;
-        }
         let request = wire::AppendToSchemaLogRequest {
             cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
             asking_broker_id: self.partitions.me().0,
             offset,
             batch,
         };
-        let (mut client, by) = (self.client(broker)?, Instant::now() + APPEND_LIMIT);
-        let answer = timeout_at(by, client.append_to_schema_log(request)).await;
-        let unknown = |_| api_error::of_raft(&Refusal::Indefinite);
-        Ok(answer.map_err(unknown)??.into_inner().appended)
-    }
-
-    fn client(&self, broker: BrokerId) -> Result<SchemaLogServiceClient<CountedChannel>, ApiError> {
-        let client = SchemaLogServiceClient::new(self.peers.channel(broker)?);
-        Ok(client.max_decoding_message_size(MAX_SCHEMA_LOG_MESSAGE_BYTES))
-    }
-
-    async fn read_at(
-        &self,
-        broker: BrokerId,
-        offset: u64,
-    ) -> Result<wire::ReadSchemaLogResponse, ApiError> {
-        if broker == self.partitions.me() {
-            return self.read_here(offset).await;
-        }
-        let request = wire::ReadSchemaLogRequest {
-            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
-            asking_broker_id: self.partitions.me().0,
-            offset,
+        let method = LeaderMethod {
+            partitions: &self.partitions,
+            peers: &self.peers,
+            remote: &APPEND_TO_SCHEMA_LOG,
+            local: &|request| self.append_to_schema_log(request).boxed(),
+            policy: CallPolicy {
+                target: Target::LeaderOrReplica,
+                // A repeated append would take its own first copy for another writer's batch.
+                retry: Retry::Never,
+                timeout: APPEND_LIMIT,
+                times_out_locally: false,
+                max_response_bytes: MAX_SCHEMA_LOG_MESSAGE_BYTES,
+            },
         };
-        let answer = self.client(broker)?.read_schema_log(request).await?;
-        Ok(answer.into_inner())
+        Ok(method.call_leader(PLACE, request).await?.appended)
     }
 
     fn hosted(&self) -> Result<Arc<HostedPartition>, ApiError> {
@@ -199,12 +193,15 @@ impl SchemaLog {
         })
     }
 
-    async fn read_here(&self, offset: u64) -> Result<wire::ReadSchemaLogResponse, ApiError> {
+    pub(super) async fn read_schema_log(
+        &self,
+        request: wire::ReadSchemaLogRequest,
+    ) -> Result<wire::ReadSchemaLogResponse, ApiError> {
         let here = self.hosted()?;
         let end = super::high_watermark(&here, Offset(u64::MAX)).await;
         let not_leading = Refusal::NotLeader { leader: None };
         let end = end.ok_or_else(|| api_error::of_raft(&not_leading))?;
-        let from = Offset(offset).max(here.log.start());
+        let from = Offset(request.offset).max(here.log.start());
         let reading = tokio::task::spawn_blocking(move || match from < end {
             true => (here
                 .log
@@ -223,17 +220,23 @@ impl SchemaLog {
         })
     }
 
-    async fn append_here(&self, offset: u64, batch: Bytes) -> Result<bool, ApiError> {
+    pub(super) async fn append_to_schema_log(
+        &self,
+        request: wire::AppendToSchemaLogRequest,
+    ) -> Result<wire::AppendToSchemaLogResponse, ApiError> {
+        let batch = request.batch;
         let header = batch::check_intact(&batch).map_err(|it| ApiError::from(&it))?;
-        let (bytes, offset) = (batch.len(), Offset(offset));
+        let bytes = batch.len();
         let command = partition::Command::ProduceAt {
             batch,
             header,
-            offset,
+            offset: Offset(request.offset),
         };
         let here = self.hosted()?;
         let answer = here.execute(command, bytes, Instant::now() + APPEND_LIMIT);
-        Ok(answer.await.map_err(api_error::of_replica)? != partition::Response::LogEndsElsewhere)
+        let response = answer.await.map_err(api_error::of_replica)?;
+        let appended = response != partition::Response::LogEndsElsewhere;
+        Ok(wire::AppendToSchemaLogResponse { appended })
     }
 }
 
@@ -252,34 +255,4 @@ fn name_is_taken(name: &str) -> ApiError {
          that topic to another name, and delete it"
     );
     ApiError::new(Reason::PolicyViolation, message)
-}
-
-#[tonic::async_trait]
-impl SchemaLogService for SchemaLog {
-    async fn read_schema_log(
-        &self,
-        request: Request<wire::ReadSchemaLogRequest>,
-    ) -> Result<Response<wire::ReadSchemaLogResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
-        check_sender(&self.partitions.cluster, origin, sender)?;
-        Ok(Response::new(self.read_here(asked.offset).await?))
-    }
-
-    async fn append_to_schema_log(
-        &self,
-        request: Request<wire::AppendToSchemaLogRequest>,
-    ) -> Result<Response<wire::AppendToSchemaLogResponse>, Status> {
-        let (asked, origin) = (
-            request.get_ref(),
-            request.extensions().get::<ConnectionInfo>(),
-        );
-        let sender = (&asked.cluster_id[..], asked.asking_broker_id);
-        check_sender(&self.partitions.cluster, origin, sender)?;
-        let appended = self.append_here(asked.offset, asked.batch.clone()).await?;
-        Ok(Response::new(wire::AppendToSchemaLogResponse { appended }))
-    }
 }

@@ -1,31 +1,36 @@
 //! Takes a step of a transaction at a coordinator or partition, on whichever broker leads it.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::Bytes;
+use futures::FutureExt as _;
 use highwater_access::Principal;
-use highwater_consensus::machine::Refusal;
+use highwater_controller::wire::encode_cluster_id;
 use highwater_coordinator::coordinator_of;
 use highwater_coordinator::transaction::{self, Answer, Owner, Participants, Protocol};
 use highwater_machines::HostedPartition;
-use highwater_net::ConnectionInfo;
 use highwater_partition as partition;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::rpc::DEFAULT_MESSAGE_BYTES;
 use highwater_proto::transaction::{Marker, Producer, decode_partition};
-use highwater_proto::{ApiError, Reason, Sequence, TopicIdPartition};
-use tokio::time::{Instant, timeout};
-use tonic::{Request, Response, Status};
+use highwater_proto::{ApiError, Reason, Sequence, TopicIdPartition, boxed};
+use tokio::time::Instant;
 use wire::TakeStepResponse as Taken;
 use wire::take_step_request::Step;
-use wire::transaction_service_client::TransactionServiceClient;
-use wire::transaction_service_server::TransactionService;
+use wire::transaction_service::TAKE_STEP;
 
+use super::leader_call::{CallPolicy, LeaderMethod, Retry, Target};
 use super::transaction_commands::{COMMAND_BYTES, STEP_LIMIT, ask_about_transaction};
-use super::watermarks::check_sender;
 use super::{ControllerClient, Coordination, MemberOwners, Partitions};
 use crate::api_error;
 use crate::peer::Peers;
+
+const POLICY: CallPolicy = CallPolicy {
+    target: Target::KnownLeader,
+    retry: Retry::Never,
+    timeout: STEP_LIMIT,
+    times_out_locally: false,
+    max_response_bytes: DEFAULT_MESSAGE_BYTES,
+};
 
 /// See the module's documentation.
 #[derive(Clone)]
@@ -44,6 +49,7 @@ impl TransactionSteps {
     /// # Errors
     /// What the coordinator refuses. Every temporary failure is `CONCURRENT_TRANSACTIONS`: the
     /// client has asked the right broker, and should ask it again.
+    #[boxed]
     pub async fn enlist(
         &self,
         owner: &Owner,
@@ -61,6 +67,7 @@ impl TransactionSteps {
     ///
     /// # Errors
     /// As [`enlist`](Self::enlist).
+    #[boxed]
     pub async fn at_coordinator(&self, name: &str, step: Step) -> Result<Taken, ApiError> {
         let image = self.partitions.cluster.image();
         let taking = async {
@@ -89,37 +96,32 @@ impl TransactionSteps {
     ///
     /// # Errors
     /// What its leader refuses, or why that cannot be reached.
+    #[boxed]
     pub async fn take(&self, target: TopicIdPartition, step: Step) -> Result<Taken, ApiError> {
-        let me = self.partitions.me();
-        let leader = self.partitions.leader_of_partition(target);
-        let Some(leader) = leader.filter(|leader| *leader != me) else {
-            return self.take_here(target, step).await;
-        };
-        let cluster_id = self.peers.cluster_id().unwrap_or_default();
         let request = wire::TakeStepRequest {
-            cluster_id: Bytes::copy_from_slice(cluster_id.as_bytes()),
-            asking_broker_id: me.0,
+            cluster_id: encode_cluster_id(self.peers.cluster_id().unwrap_or_default()),
+            asking_broker_id: self.partitions.me().0,
             target: Some(target.into()),
             step: Some(step),
         };
-        let mut client = TransactionServiceClient::new(self.peers.channel(leader)?);
-        let giving_up = timeout(STEP_LIMIT, self.leader_change(target, leader));
-        tokio::select! {
-            biased;
-            answer = client.take_step(request) => Ok(answer?.into_inner()),
-            _ = giving_up => Err(api_error::of_raft(&Refusal::Indefinite)),
-        }
+        let method = LeaderMethod {
+            partitions: &self.partitions,
+            peers: &self.peers,
+            remote: &TAKE_STEP,
+            local: &|request| self.take_step(request).boxed(),
+            policy: POLICY,
+        };
+        Ok(method.call_leader(target, request).await?)
     }
 
-    /// Waits until `leader` is not known to lead `target` any more. A broker that is cut off would
-    /// otherwise hold up a transaction long after its successor is elected.
-    async fn leader_change(&self, target: TopicIdPartition, leader: highwater_proto::BrokerId) {
-        while self.partitions.leader_of_partition(target) == Some(leader) {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    }
-
-    async fn take_here(&self, target: TopicIdPartition, step: Step) -> Result<Taken, ApiError> {
+    pub(super) async fn take_step(
+        &self,
+        request: wire::TakeStepRequest,
+    ) -> Result<Taken, ApiError> {
+        let target = decode_partition(request.target).map_err(malformed)?;
+        let step = request
+            .step
+            .ok_or_else(|| malformed("the step is not known".to_owned()))?;
         let hosted = self.partitions.hosted.load();
         if let Some(command) = partition_command(&step).map_err(malformed)? {
             let partition = hosted
@@ -163,24 +165,6 @@ impl TransactionSteps {
                 _ => Taken::default(),
             },
         )
-    }
-}
-
-#[tonic::async_trait]
-impl TransactionService for TransactionSteps {
-    async fn take_step(
-        &self,
-        request: Request<wire::TakeStepRequest>,
-    ) -> Result<Response<Taken>, Status> {
-        let origin = request.extensions().get::<ConnectionInfo>().cloned();
-        let request = request.into_inner();
-        let sender = (&request.cluster_id[..], request.asking_broker_id);
-        check_sender(&self.partitions.cluster, origin.as_ref(), sender)?;
-        let target = decode_partition(request.target).map_err(malformed)?;
-        let step = request
-            .step
-            .ok_or_else(|| malformed("the step is not known".to_owned()))?;
-        Ok(Response::new(self.take_here(target, step).await?))
     }
 }
 

@@ -3,21 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_controller::ClusterView;
 use highwater_machines::{Hosted, HostedPartition, HostedPartitions};
-use highwater_net::ConnectionInfo;
 use highwater_partition::compaction::vouched_offset;
 use highwater_partition::{ReadError, SearchError};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, boxed};
 use highwater_storage::{Offset, Term};
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
 use tracing::debug;
 use wire::watermark_service_client::WatermarkServiceClient;
-use wire::watermark_service_server::WatermarkService;
 
-use crate::peer::{Peers, check_member};
+use crate::peer::Peers;
 
 /// Questions in one request: each is looked up, and may wait for a majority.
 pub const MAX_QUESTIONS: usize = 10_000;
@@ -31,61 +27,24 @@ const LEADER_LIMIT: Duration = Duration::from_secs(2);
 const MEASURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// Answers other brokers for the partitions that are led here.
-pub struct Watermarks {
-    pub hosted: Arc<Hosted>,
-    pub cluster: Arc<ClusterView>,
+pub(super) struct Watermarks {
+    pub(super) hosted: Arc<Hosted>,
+}
+
+fn check_count(questions: usize) -> Result<(), ApiError> {
+    if questions > MAX_QUESTIONS {
+        let message = format!("at most {MAX_QUESTIONS} partitions may be asked about at once");
+        return Err(ApiError::new(Reason::LimitExceeded, message));
+    }
+    Ok(())
 }
 
 impl Watermarks {
-    /// Whether a request is from a broker of the same cluster, and not too
-    /// large.
-    fn check(
+    pub(super) async fn get_high_watermarks(
         &self,
-        origin: Option<&ConnectionInfo>,
-        sender: (&[u8], u32),
-        questions: usize,
-    ) -> Result<(), ApiError> {
-        check_sender(&self.cluster, origin, sender)?;
-        if questions > MAX_QUESTIONS {
-            let message = format!("at most {MAX_QUESTIONS} partitions may be asked about at once");
-            return Err(ApiError::new(Reason::LimitExceeded, message));
-        }
-        Ok(())
-    }
-}
-
-/// Checks that a request which names `asking` is from a broker of the same cluster.
-///
-/// A refusal reaches the client on whose behalf the broker asks, and may pass: after a start, the
-/// image names no cluster until the controller's log is applied, or the one before a recovery.
-///
-/// # Errors
-/// `BROKER_NOT_AVAILABLE`, and those of [`check_member`].
-pub fn check_sender(
-    cluster: &ClusterView,
-    origin: Option<&ConnectionInfo>,
-    (cluster_id, asking): (&[u8], u32),
-) -> Result<(), ApiError> {
-    let image = cluster.image();
-    let own = image.cluster_id();
-    if own.is_none_or(|own| *cluster_id != own.as_bytes()[..]) {
-        let message = "a broker is still starting, or belongs to another cluster than the one that \
-                       asked it: try again";
-        return Err(ApiError::new(Reason::BrokerNotAvailable, message));
-    }
-    check_member(origin, asking, &image)
-}
-
-#[tonic::async_trait]
-impl WatermarkService for Watermarks {
-    async fn get_high_watermarks(
-        &self,
-        request: Request<wire::GetHighWatermarksRequest>,
-    ) -> Result<Response<wire::GetHighWatermarksResponse>, Status> {
-        let origin = request.extensions().get::<ConnectionInfo>().cloned();
-        let request = request.into_inner();
-        let sender = (&request.cluster_id[..], request.asking_broker_id);
-        self.check(origin.as_ref(), sender, request.partitions.len())?;
+        request: wire::GetHighWatermarksRequest,
+    ) -> Result<wire::GetHighWatermarksResponse, ApiError> {
+        check_count(request.partitions.len())?;
         let hosted = self.hosted.load();
         let answers = request.partitions.iter().map(|question| {
             let partition = TopicId::from_slice(&question.topic_id)
@@ -101,39 +60,29 @@ impl WatermarkService for Watermarks {
             high_watermark: offset.map(|offset| offset.0),
         };
         let partitions = answers.into_iter().map(answer).collect();
-        Ok(Response::new(wire::GetHighWatermarksResponse {
-            partitions,
-        }))
+        Ok(wire::GetHighWatermarksResponse { partitions })
     }
 
-    async fn measure_lag(
+    pub(super) async fn measure_lag(
         &self,
-        request: Request<wire::MeasureLagRequest>,
-    ) -> Result<Response<wire::MeasureLagResponse>, Status> {
-        let origin = request.extensions().get::<ConnectionInfo>().cloned();
-        let request = request.into_inner();
-        let sender = (&request.cluster_id[..], request.asking_broker_id);
-        self.check(origin.as_ref(), sender, request.partitions.len())?;
+        request: wire::MeasureLagRequest,
+    ) -> Result<wire::MeasureLagResponse, ApiError> {
+        check_count(request.partitions.len())?;
         let partitions = measure_lags(self.hosted.load(), request.partitions).await;
-        Ok(Response::new(wire::MeasureLagResponse { partitions }))
+        Ok(wire::MeasureLagResponse { partitions })
     }
 
-    async fn get_clean_offsets(
+    pub(super) async fn get_clean_offsets(
         &self,
-        request: Request<wire::GetCleanOffsetsRequest>,
-    ) -> Result<Response<wire::GetCleanOffsetsResponse>, Status> {
-        let origin = request.extensions().get::<ConnectionInfo>().cloned();
-        let request = request.into_inner();
-        let sender = (&request.cluster_id[..], request.asking_broker_id);
-        self.check(origin.as_ref(), sender, request.replicas.len())?;
+        request: wire::GetCleanOffsetsRequest,
+    ) -> Result<wire::GetCleanOffsetsResponse, ApiError> {
+        check_count(request.replicas.len())?;
         let hosted = self.hosted.load();
         let mut clean_offsets = Vec::with_capacity(request.replicas.len());
         for question in &request.replicas {
             clean_offsets.push(clean_offset(&hosted, question).await.map_or(0, u64::from));
         }
-        Ok(Response::new(wire::GetCleanOffsetsResponse {
-            clean_offsets,
-        }))
+        Ok(wire::GetCleanOffsetsResponse { clean_offsets })
     }
 }
 
@@ -166,6 +115,7 @@ pub async fn measure_lags(
 
 /// The answers of another broker to at most [`MAX_QUESTIONS`], in order; empty if it does not
 /// respond.
+#[boxed]
 pub async fn measure_lags_on(
     peers: &Peers,
     leader: BrokerId,
@@ -233,15 +183,4 @@ pub async fn high_watermark(partition: &HostedPartition, expected: Offset) -> Op
     confirming.await.ok()?;
     let leads = partition.shared.role().is_serving();
     leads.then(|| partition.shared.high_watermark())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_broker_that_has_no_metadata_yet_refuses_others_only_for_now() {
-        let refusal = check_sender(&ClusterView::default(), None, (&[7; 16], 2)).unwrap_err();
-        assert!(refusal.is_retriable(), "{refusal}");
-    }
 }

@@ -1,17 +1,14 @@
 //! Connections to other brokers.
 
-use std::io;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use highwater_net::Owners;
-use highwater_net::tls::Dial;
 use highwater_proto::BrokerId;
+use highwater_proto::rpc::Connector;
 use http::Uri;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Error};
-use tower::Service;
 
 use super::routes::Address;
 use super::shared::Shared;
@@ -37,74 +34,63 @@ pub(super) const FRAME_BYTES: u32 = 1 << 20;
 /// How to connect to one broker.
 pub(super) struct Way {
     endpoint: Endpoint,
-    proof: Proof,
-}
-
-/// How the other end shows that it is a broker.
-enum Proof {
-    Certificate(Dial),
-    SystemUser(Owners),
-    None,
+    connector: Connector,
 }
 
 impl Way {
     /// The route to `broker` at `address`; `None` if that is not a valid host and port.
     pub(super) fn to(broker: BrokerId, address: &Address, shared: &Shared) -> Option<Self> {
         let endpoint = endpoint(address)?;
-        let (endpoint, proof) = match (&shared.tls, &shared.owners) {
+        let (endpoint, connector) = match (&shared.tls, &shared.owners) {
             // The TLS dialer has its own timeouts. An endpoint's timeout would cover all its
             // steps together.
-            (Some(tls), _) => (endpoint, Proof::Certificate(tls.dial(broker))),
+            (Some(tls), _) => (endpoint, Connector::new(tls.dial(broker))),
             (None, Some(owners)) => (
                 endpoint.connect_timeout(ACCEPT_TIMEOUT),
-                Proof::SystemUser(owners.clone()),
+                to_owner(owners.clone()),
             ),
-            (None, None) => (endpoint.connect_timeout(CONNECT_TIMEOUT), Proof::None),
+            (None, None) => (endpoint, plain_tcp()),
         };
-        Some(Self { endpoint, proof })
+        Some(Self {
+            endpoint,
+            connector,
+        })
     }
 
     /// The connection, established.
     pub(super) async fn connect(self) -> Result<Channel, Error> {
-        let endpoint = self.endpoint;
-        match self.proof {
-            Proof::Certificate(dial) => endpoint.connect_with_connector(dial).await,
-            Proof::SystemUser(owners) => endpoint.connect_with_connector(to_owner(owners)).await,
-            Proof::None => endpoint.connect().await,
-        }
+        self.connector.connect(&self.endpoint).await
     }
 
     /// The connection, established when it is first used, and again when it is lost.
     pub(super) fn connect_lazy(self) -> Channel {
-        let endpoint = self.endpoint;
-        match self.proof {
-            Proof::Certificate(dial) => endpoint.connect_with_connector_lazy(dial),
-            Proof::SystemUser(owners) => endpoint.connect_with_connector_lazy(to_owner(owners)),
-            Proof::None => endpoint.connect_lazy(),
-        }
+        self.connector.connect_lazy(&self.endpoint)
     }
 }
 
-type Connecting = BoxFuture<'static, io::Result<TokioIo<TcpStream>>>;
-
-fn to_owner(
-    owners: Owners,
-) -> impl Service<Uri, Response = TokioIo<TcpStream>, Error = io::Error, Future = Connecting> {
-    tower::service_fn(move |uri: Uri| -> Connecting {
+/// Connects only to a process of a system user that may run a broker.
+fn to_owner(owners: Owners) -> Connector {
+    Connector::new(tower::service_fn(move |uri: Uri| {
         let owners = owners.clone();
-        Box::pin(async move {
+        async move {
             let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
             let stream = owners.connect(host, uri.port_u16().unwrap_or_default());
             stream.await.map(TokioIo::new)
-        })
-    })
+        }
+    }))
+}
+
+fn plain_tcp() -> Connector {
+    let mut tcp = HttpConnector::new();
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    Connector::new(tcp)
 }
 
 fn endpoint(address: &Address) -> Option<Endpoint> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).ok()?;
     Some(
         endpoint
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)

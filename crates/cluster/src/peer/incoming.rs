@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use highwater_consensus::{self as raft, GroupId, PeerMessage, ReplicaId, TERM_LIMIT};
 use highwater_controller::CONTROLLER_GROUP;
-use highwater_net::ConnectionInfo;
-use highwater_proto::internal::v1::peer_service_server::PeerService;
+use highwater_net::{ConnectionInfo, Methods};
+use highwater_proto::internal::v1::peer_service::{CONTROL, DATA, DESCRIBE, SEED};
 use highwater_proto::internal::v1::{
     ControlRequest, ControlResponse, DataRequest, DataResponse, DescribeRequest, DescribeResponse,
     Hello, Leadership, RaftMessage, SeedRequest,
@@ -43,11 +43,26 @@ pub(super) struct Incoming {
 /// A response stream that reports only how the call ended.
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-#[tonic::async_trait]
-impl PeerService for Incoming {
-    type ControlStream = Answers<ControlResponse>;
-    type DataStream = Answers<DataResponse>;
-    type SeedStream = Given;
+impl Incoming {
+    /// A table of the peer service's methods. They identify their callers by a `Hello`, because
+    /// brokers call them before they know the cluster.
+    pub(super) fn into_methods(self, max_bytes: usize) -> Methods {
+        let incoming = Arc::new(self);
+        let mut methods = Methods::default();
+        methods.unary(&DESCRIBE, max_bytes, &incoming, |incoming, request| {
+            Box::pin(incoming.describe(request))
+        });
+        methods.bidi_streaming(&CONTROL, max_bytes, &incoming, |incoming, request| {
+            Box::pin(incoming.control(request))
+        });
+        methods.bidi_streaming(&DATA, max_bytes, &incoming, |incoming, request| {
+            Box::pin(incoming.data(request))
+        });
+        methods.server_streaming(&SEED, max_bytes, &incoming, |incoming, request| {
+            Box::pin(incoming.seed(request))
+        });
+        methods
+    }
 
     async fn describe(
         &self,
@@ -66,7 +81,7 @@ impl PeerService for Incoming {
     async fn control(
         &self,
         request: Request<Streaming<ControlRequest>>,
-    ) -> Result<Response<Self::ControlStream>, Status> {
+    ) -> Result<Response<Answers<ControlResponse>>, Status> {
         let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
@@ -88,7 +103,7 @@ impl PeerService for Incoming {
     async fn data(
         &self,
         request: Request<Streaming<DataRequest>>,
-    ) -> Result<Response<Self::DataStream>, Status> {
+    ) -> Result<Response<Answers<DataResponse>>, Status> {
         let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let mut requests = request.into_inner();
         let first = first(&mut requests).await?;
@@ -105,10 +120,7 @@ impl PeerService for Incoming {
         })))
     }
 
-    async fn seed(
-        &self,
-        request: Request<SeedRequest>,
-    ) -> Result<Response<Self::SeedStream>, Status> {
+    async fn seed(&self, request: Request<SeedRequest>) -> Result<Response<Given>, Status> {
         let origin = request.extensions().get::<ConnectionInfo>().cloned();
         let mut request = request.into_inner();
         let sender = self.meet(request.hello.take(), origin.as_ref())?;
@@ -126,9 +138,7 @@ impl PeerService for Incoming {
         .await?;
         Ok(Response::new(given))
     }
-}
 
-impl Incoming {
     /// Whether `sender` may pull for the replica that is named: it must hold it.
     fn admit_pull(&self, sender: &Sender, request: &SeedRequest) -> Result<(), Status> {
         let table = self.shared.routes.read();

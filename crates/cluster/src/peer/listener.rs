@@ -1,10 +1,11 @@
 //! The listener for other brokers.
 
 use futures::future::BoxFuture;
-use highwater_net::Listener;
+use highwater_net::{Listener, Methods, serve_grpc};
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes as Services;
 use tonic::transport::Server;
+use tower::Layer as _;
+use tower::util::BoxCloneService;
 use tracing::warn;
 
 use super::counting::Counting;
@@ -22,11 +23,11 @@ const MAX_METADATA_BYTES: u32 = 16 << 10;
 /// Serves peers until `stop` disconnects them. They resend unanswered requests.
 pub fn serve(
     listener: Listener,
-    services: Services,
+    methods: Methods,
     counting: Counting,
     stop: CancellationToken,
 ) -> BoxFuture<'static, ()> {
-    let serving = Server::builder()
+    let server = Server::builder()
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)
@@ -34,9 +35,9 @@ pub fn serve(
         .max_concurrent_streams(MAX_STREAMS)
         .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .http2_max_header_list_size(MAX_METADATA_BYTES)
-        .layer(counting)
-        .serve_with_incoming(services.prepare(), listener);
+        .http2_max_header_list_size(MAX_METADATA_BYTES);
+    let service = BoxCloneService::new(counting.layer(methods));
+    let serving = serve_grpc(server, service, vec![listener], None);
     Box::pin(async move {
         tokio::select! {
             served = serving => if let Err(error) = served {

@@ -67,12 +67,12 @@ use futures::future::BoxFuture;
 use highwater_config::Config;
 use highwater_consensus::{NoPeers, PeerTransport, Pull};
 use highwater_controller::ClusterView;
-use highwater_net::Owners;
 use highwater_net::metrics;
 use highwater_net::tls::Tls;
+use highwater_net::{Methods, Owners};
 use highwater_partition::Leaderships;
-use highwater_proto::internal::v1::{self, peer_service_server::PeerServiceServer};
-use highwater_proto::{ApiError, BrokerId, Reason};
+use highwater_proto::internal::v1;
+use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 use highwater_storage::mutex::lock;
 use incoming::Incoming;
 pub use leaders::LeaderTable;
@@ -91,7 +91,6 @@ use strangers::Strangers;
 use supervisor::Supervisor;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes as Services;
 use transport::Transport;
 use uuid::Uuid;
 
@@ -334,6 +333,7 @@ impl Peers {
 
     /// The other brokers that are up and are heard after this call. One that has just stopped still
     /// counts as up, and is waited for during some heartbeats.
+    #[boxed]
     pub async fn confirmed_up(&self) -> BTreeSet<BrokerId> {
         const HEARTBEATS: usize = 10;
         let (since_ms, mut heard) = (self.shared.now_ms(), BTreeSet::new());
@@ -422,14 +422,13 @@ impl Peers {
     }
 
     /// The peer services of this module. The caller may add others.
-    pub fn services(&self, groups: Arc<dyn Groups>) -> Services {
+    pub fn services(&self, groups: Arc<dyn Groups>) -> Methods {
         let incoming = Incoming {
             shared: Arc::clone(&self.shared),
             groups,
             peers: self.clone(),
         };
-        let services = PeerServiceServer::new(incoming);
-        Services::new(services.max_decoding_message_size(self.message_bytes()))
+        incoming.into_methods(self.message_bytes())
     }
 
     /// Counts what is inside messages that other brokers send to those services.

@@ -8,21 +8,21 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use highwater_backup::{Capture, Captured, Writer, order};
-use highwater_cluster::check_sender;
+use highwater_cluster::add_peer_method;
 use highwater_controller::backup::PointId;
 use highwater_controller::{ClusterImage, ClusterView, SCHEMAS_TOPIC_ID};
 use highwater_coordinator::{self as coordinator, PointStep as GroupsStep};
 use highwater_machines::HostedPartition;
+use highwater_net::Methods;
 use highwater_partition::queue::Queues;
 use highwater_partition::{self as partition, PartitionRole};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::rpc::DEFAULT_MESSAGE_BYTES;
 use highwater_proto::{ApiError, Reason};
 use highwater_storage::mutex::lock;
 use highwater_storage::{LogId, Term};
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Request, Response, Status};
 use tracing::warn;
-use wire::point_service_server::PointService;
 use wire::{PointStep, TakePointStepResponse as Taken};
 
 use super::Jobs;
@@ -89,26 +89,31 @@ impl PointSteps {
         let jobs = Arc::default();
         Self { cluster, jobs }
     }
-}
 
-#[tonic::async_trait]
-impl PointService for PointSteps {
+    pub(crate) fn add_to(&self, methods: &mut Methods) {
+        add_peer_method(
+            methods,
+            &self.cluster,
+            &wire::point_service::TAKE_POINT_STEP,
+            DEFAULT_MESSAGE_BYTES,
+            &Arc::new(self.clone()),
+            |steps, request| Box::pin(steps.take_point_step(request)),
+        );
+    }
+
     async fn take_point_step(
         &self,
-        request: Request<wire::TakePointStepRequest>,
-    ) -> Result<Response<Taken>, Status> {
-        let asked = request.get_ref();
-        let point = PointId::try_from(asked.point.clone()).map_err(cannot)?;
-        let sender = (&point.cluster.as_bytes()[..], asked.asking_broker_id);
-        check_sender(&self.cluster, request.extensions().get(), sender)?;
+        request: wire::TakePointStepRequest,
+    ) -> Result<Taken, ApiError> {
+        let point = PointId::try_from(request.point.clone()).map_err(cannot)?;
         let jobs = self.jobs.get().and_then(Weak::upgrade);
         let jobs = jobs.ok_or_else(|| cannot("it has no bucket yet"))?;
         let instruction = Instruction {
             point,
-            previous: PointId::try_from(asked.previous.clone()).ok(),
-            backs_up_by_default: asked.backs_up_by_default,
+            previous: PointId::try_from(request.previous.clone()).ok(),
+            backs_up_by_default: request.backs_up_by_default,
         };
-        Ok(Response::new(jobs.step(instruction, asked.step()).await?))
+        jobs.step(instruction, request.step()).await
     }
 }
 

@@ -5,14 +5,14 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use highwater_consensus::entry_from_peer;
-use highwater_proto::internal::v1;
-use highwater_proto::internal::v1::peer_service_server::{PeerService, PeerServiceServer};
+use highwater_net::Methods;
+use highwater_proto::internal::v1::peer_service::{CONTROL, DATA};
 use highwater_storage::FrameKind;
 use tokio::net::TcpListener;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Response, Status};
 
 use super::*;
 use crate::peer::outbox::Lane;
@@ -176,9 +176,6 @@ async fn a_new_leader_is_known_everywhere_and_to_who_connects_later() {
     assert_eq!(a.refused("leadership"), 1);
 }
 
-/// A broker that agrees to every stream and then reads nothing.
-struct Stalled;
-
 type Nothing<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// An answer that never comes, and keeps the unread stream open.
@@ -190,39 +187,17 @@ fn nothing<R: Send + 'static, T: Send + 'static>(unread: R) -> Response<Nothing<
     Response::new(Box::pin(never))
 }
 
-#[tonic::async_trait]
-impl PeerService for Stalled {
-    type ControlStream = Nothing<v1::ControlResponse>;
-    type DataStream = Nothing<v1::DataResponse>;
-    type SeedStream = Nothing<v1::SeedResponse>;
-
-    async fn describe(
-        &self,
-        _request: Request<v1::DescribeRequest>,
-    ) -> Result<Response<v1::DescribeResponse>, Status> {
-        Err(Status::unavailable("stalled"))
-    }
-
-    async fn control(
-        &self,
-        request: Request<Streaming<v1::ControlRequest>>,
-    ) -> Result<Response<Self::ControlStream>, Status> {
-        Ok(nothing(Mutex::new(request.into_inner())))
-    }
-
-    async fn data(
-        &self,
-        request: Request<Streaming<v1::DataRequest>>,
-    ) -> Result<Response<Self::DataStream>, Status> {
-        Ok(nothing(Mutex::new(request.into_inner())))
-    }
-
-    async fn seed(
-        &self,
-        _request: Request<v1::SeedRequest>,
-    ) -> Result<Response<Self::SeedStream>, Status> {
-        Err(Status::unavailable("stalled"))
-    }
+/// A broker that agrees to every stream and then reads nothing.
+fn stalled() -> Methods {
+    let mut methods = Methods::default();
+    let stateless = Arc::new(());
+    methods.bidi_streaming(&CONTROL, usize::MAX, &stateless, |(), request| {
+        Box::pin(async { Ok(nothing(request.into_inner())) })
+    });
+    methods.bidi_streaming(&DATA, usize::MAX, &stateless, |(), request| {
+        Box::pin(async { Ok(nothing(request.into_inner())) })
+    });
+    methods
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -231,9 +206,7 @@ async fn what_waits_for_a_broker_that_reads_nothing_stays_within_its_bounds() {
     const BYTES: usize = 500_000;
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let there = socket.local_addr().unwrap();
-    let stalled = Server::builder()
-        .add_service(PeerServiceServer::new(Stalled))
-        .serve_with_incoming(TcpListenerStream::new(socket));
+    let stalled = Server::builder().serve_with_incoming(stalled(), TcpListenerStream::new(socket));
     let _stalled = tokio_util::task::AbortOnDropHandle::new(tokio::spawn(stalled));
 
     let mut spec = Spec::of(1);

@@ -1,0 +1,30 @@
+//! Serves gRPC on listeners. Clients and peers share this one copy of the HTTP/2 server.
+
+use std::convert::Infallible;
+
+use futures::future::BoxFuture;
+use http::{Request, Response};
+use tokio_util::sync::CancellationToken;
+use tonic::body::Body;
+use tonic::transport::{Error, Server};
+use tower::util::BoxCloneService;
+
+use super::Listener;
+
+/// Serves the connections of `listeners`. Once `drain` is cancelled, the future accepts no more
+/// connections, and ends when the open ones have finished their calls.
+pub fn serve_grpc(
+    server: Server,
+    service: BoxCloneService<Request<Body>, Response<Body>, Infallible>,
+    listeners: Vec<Listener>,
+    drain: Option<CancellationToken>,
+) -> BoxFuture<'static, Result<(), Error>> {
+    let connections = futures::stream::select_all(listeners);
+    match drain {
+        Some(drain) => {
+            let signal = drain.cancelled_owned();
+            Box::pin(server.serve_with_incoming_shutdown(service, connections, signal))
+        }
+        None => Box::pin(server.serve_with_incoming(service, connections)),
+    }
+}
