@@ -1,15 +1,11 @@
 //! Unary calls that do not carry records.
 //!
-//! A generated gRPC client compiles tonic's whole call stack for each method, and again in each
-//! crate that awaits the method. Here a request is encoded first, so that one call stack and one
-//! retry loop for each [`Route`] serve all methods.
+//! The type of a request is erased first, so that the retry loop of each [`Route`] is compiled once
+//! for all methods, and not again in each crate that awaits a call.
 
-use bytes::{Buf, BufMut, Bytes};
+use bytes::Bytes;
 use futures::future::BoxFuture;
-use highwater_proto::buffer_settings;
-use tonic::client::Grpc;
-use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::codegen::http::uri::PathAndQuery;
+use highwater_proto::rpc::{Client, Outgoing, Unary, call_unary};
 use tonic::{Request, Response, Status};
 
 use crate::cluster::{Cluster, MAX_RESPONSE_BYTES, Repeat};
@@ -18,17 +14,11 @@ use crate::{Error, offsets};
 
 mod methods;
 
-/// The request of a unary method. The functions are not generic, so that the protobuf code of a
-/// message is compiled in this crate only.
-pub(crate) trait Rpc {
-    type Response;
+/// The request of a unary method.
+pub(crate) trait Rpc: Clone + Sync + 'static {
+    type Response: 'static;
 
-    /// The HTTP path of the method.
-    const PATH: &'static str;
-
-    fn to_bytes(&self) -> Bytes;
-
-    fn parse_response(bytes: Bytes) -> Result<Self::Response, Status>;
+    fn method() -> &'static Unary<Self, Self::Response>;
 }
 
 /// Which broker gets a request, and whether the request is retried.
@@ -53,18 +43,20 @@ impl Cluster {
         route: Route<'_>,
         request: &R,
     ) -> Result<R::Response, Error> {
-        let response = self.call_encoded(route, R::PATH, request.to_bytes());
-        Ok(R::parse_response(response.await?)?)
+        let method = R::method();
+        let message = || (method.encode)(request.clone());
+        let response = self.call_erased(route, method.path, &message).await?;
+        Ok((method.decode)(response)?)
     }
 
-    fn call_encoded<'a>(
+    fn call_erased<'a>(
         &'a self,
         route: Route<'a>,
         path: &'static str,
-        message: Bytes,
+        message: &'a (dyn Fn() -> Outgoing + Sync),
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
-            let send = |line| send_encoded(line, path, self.request(message.clone()));
+            let send = |line| send_erased(line, path, self.request(message()));
             let attempt = |line| {
                 let response = send(line);
                 async { Ok(response.await?.into_inner()) }
@@ -80,8 +72,8 @@ impl Cluster {
                 }
                 Route::Broker(address) => Ok(send(self.channel(address)?).await?.into_inner()),
                 Route::BrokerBriefly(address) => {
-                    let request = self.short_request(message.clone());
-                    let response = send_encoded(self.channel(address)?, path, request);
+                    let request = self.short_request(message());
+                    let response = send_erased(self.channel(address)?, path, request);
                     Ok(response.await?.into_inner())
                 }
             }
@@ -94,65 +86,14 @@ pub(crate) async fn send<R: Rpc>(
     line: Line,
     request: Request<R>,
 ) -> Result<Response<R::Response>, Status> {
-    let request = request.map(|message| message.to_bytes());
-    let response = send_encoded(line, R::PATH, request).await?;
-    R::parse_response(response.into_inner()).map(Response::new)
+    let mut client = Client::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    client.unary(R::method(), request).await
 }
 
-fn send_encoded(
-    line: Line,
+async fn send_erased(
+    mut line: Line,
     path: &'static str,
-    request: Request<Bytes>,
-) -> BoxFuture<'static, Result<Response<Bytes>, Status>> {
-    Box::pin(async move {
-        // A line is always ready, so `Grpc::ready` is not needed.
-        let mut grpc = Grpc::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES);
-        let path = PathAndQuery::from_static(path);
-        grpc.unary(request, path, BytesCodec).await
-    })
-}
-
-/// Passes encoded messages through unchanged.
-struct BytesCodec;
-
-impl Codec for BytesCodec {
-    type Encode = Bytes;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for BytesCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.put_slice(&message);
-        Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        buffer_settings()
-    }
-}
-
-impl Decoder for BytesCodec {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        buffer_settings()
-    }
+    request: Request<Outgoing>,
+) -> Result<Response<Bytes>, Status> {
+    call_unary(&mut line, path, request, MAX_RESPONSE_BYTES).await
 }

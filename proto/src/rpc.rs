@@ -18,7 +18,7 @@ use bytes::Bytes;
 use prost::Message;
 use tonic::Status;
 
-pub use client::{Call, Client, StreamingCall, Transport};
+pub use client::{Call, Client, StreamingCall, Transport, call_unary};
 pub use codec::{Outgoing, SizedCodec, UnaryCodec, decode};
 pub use connector::Connector;
 
@@ -34,8 +34,10 @@ pub struct Unary<Q, R> {
     pub path: &'static str,
     // With these pointers in a static, the messages' code is compiled in this crate, and not in
     // each crate that calls the method.
-    encode: fn(Q) -> Outgoing,
-    decode: fn(Bytes) -> Result<R, Status>,
+    /// Erases the type of a request.
+    pub encode: fn(Q) -> Outgoing,
+    /// Decodes a response.
+    pub decode: fn(Bytes) -> Result<R, Status>,
 }
 
 impl<Q: Message + 'static, R: Message + Default> Unary<Q, R> {

@@ -1,185 +1,137 @@
 //! The method and the response of each request.
 
-use bytes::Bytes;
+use highwater_proto::rpc::Unary;
 use highwater_proto::v1;
-use prost::Message;
-use tonic::Status;
 
 use super::Rpc;
 
-/// Implements [`Rpc`] for the requests of services, written as in their `.proto` files.
+/// Implements [`Rpc`] for the requests of services. Each row is `METHOD(Request) -> Response;`.
 macro_rules! methods {
     ($($(#[$condition:meta])? $service:ident {
         $($method:ident($request:ident) -> $response:ident;)+
-    })+) => {
-        $($(#[$condition])? const _: () = {$(
+    })+) => {$(
+        $(#[$condition])? const _: () = {$(
             impl Rpc for v1::$request {
                 type Response = v1::$response;
 
-                const PATH: &'static str =
-                    concat!("/highwater.v1.", stringify!($service), "/", stringify!($method));
-
-                fn to_bytes(&self) -> Bytes {
-                    self.encode_to_vec().into()
-                }
-
-                fn parse_response(bytes: Bytes) -> Result<v1::$response, Status> {
-                    Message::decode(bytes).map_err(malformed)
+                fn method() -> &'static Unary<Self, v1::$response> {
+                    &v1::$service::$method
                 }
             }
-        )+};)+
-
-        /// Service, method, request and response.
-        #[cfg(test)]
-        const METHODS: &[[&str; 4]] = &[$($([
-            stringify!($service),
-            stringify!($method),
-            stringify!($request),
-            stringify!($response),
-        ],)+)+];
-    };
-}
-
-fn malformed(error: prost::DecodeError) -> Status {
-    Status::internal(error.to_string())
+        )+};
+    )+};
 }
 
 methods! {
-    AccessService {
-        DescribeUsers(DescribeUsersRequest) -> DescribeUsersResponse;
-        AlterUser(AlterUserRequest) -> AlterAccessResponse;
-        DescribeRules(DescribeRulesRequest) -> DescribeRulesResponse;
-        AlterRules(AlterRulesRequest) -> AlterAccessResponse;
-        ExplainAccess(ExplainAccessRequest) -> ExplainAccessResponse;
-        DescribeQuotas(DescribeQuotasRequest) -> DescribeQuotasResponse;
-        AlterQuota(AlterQuotaRequest) -> AlterAccessResponse;
+    access_service {
+        DESCRIBE_USERS(DescribeUsersRequest) -> DescribeUsersResponse;
+        ALTER_USER(AlterUserRequest) -> AlterAccessResponse;
+        DESCRIBE_RULES(DescribeRulesRequest) -> DescribeRulesResponse;
+        ALTER_RULES(AlterRulesRequest) -> AlterAccessResponse;
+        EXPLAIN_ACCESS(ExplainAccessRequest) -> ExplainAccessResponse;
+        DESCRIBE_QUOTAS(DescribeQuotasRequest) -> DescribeQuotasResponse;
+        ALTER_QUOTA(AlterQuotaRequest) -> AlterAccessResponse;
     }
-    AdminService {
-        CreateTopic(CreateTopicRequest) -> CreateTopicResponse;
-        DescribeTopic(DescribeTopicRequest) -> DescribeTopicResponse;
-        AlterTopic(AlterTopicRequest) -> AlterTopicResponse;
-        DeleteTopic(DeleteTopicRequest) -> DeleteTopicResponse;
-        AddPartitions(AddPartitionsRequest) -> AddPartitionsResponse;
-        TrimPartitions(TrimPartitionsRequest) -> TrimPartitionsResponse;
-    }
-    #[cfg(feature = "tools")]
-    ClockService {
-        TrustClock(TrustClockRequest) -> TrustClockResponse;
-    }
-    ClusterService {
-        GetMetadata(GetMetadataRequest) -> GetMetadataResponse;
-        DescribeCluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    admin_service {
+        CREATE_TOPIC(CreateTopicRequest) -> CreateTopicResponse;
+        DESCRIBE_TOPIC(DescribeTopicRequest) -> DescribeTopicResponse;
+        ALTER_TOPIC(AlterTopicRequest) -> AlterTopicResponse;
+        DELETE_TOPIC(DeleteTopicRequest) -> DeleteTopicResponse;
+        ADD_PARTITIONS(AddPartitionsRequest) -> AddPartitionsResponse;
+        TRIM_PARTITIONS(TrimPartitionsRequest) -> TrimPartitionsResponse;
     }
     #[cfg(feature = "tools")]
-    ConnectionsService {
-        ListConnections(ListConnectionsRequest) -> ListConnectionsResponse;
+    clock_service {
+        TRUST_CLOCK(TrustClockRequest) -> TrustClockResponse;
     }
-    GroupsService {
-        FetchOffsets(FetchOffsetsRequest) -> FetchOffsetsResponse;
-        DeleteOffsets(DeleteOffsetsRequest) -> DeleteOffsetsResponse;
-        DescribeGroups(DescribeGroupsRequest) -> DescribeGroupsResponse;
-        ListGroups(ListGroupsRequest) -> ListGroupsResponse;
-        DeleteGroup(DeleteGroupRequest) -> DeleteGroupResponse;
-    }
-    OffsetsService {
-        ListOffsets(ListOffsetsRequest) -> ListOffsetsResponse;
+    cluster_service {
+        GET_METADATA(GetMetadataRequest) -> GetMetadataResponse;
+        DESCRIBE_CLUSTER(DescribeClusterRequest) -> DescribeClusterResponse;
     }
     #[cfg(feature = "tools")]
-    PlacementService {
-        MoveReplicas(MoveReplicasRequest) -> MoveReplicasResponse;
-        SetReplicationFactor(SetReplicationFactorRequest) -> SetReplicationFactorResponse;
-        CancelMoves(CancelMovesRequest) -> CancelMovesResponse;
-        ListMoves(ListMovesRequest) -> ListMovesResponse;
-        TransferLeader(TransferLeaderRequest) -> TransferLeaderResponse;
-        DecommissionBroker(DecommissionBrokerRequest) -> DecommissionBrokerResponse;
-        CancelDecommission(CancelDecommissionRequest) -> CancelDecommissionResponse;
-        ReplaceBroker(ReplaceBrokerRequest) -> ReplaceBrokerResponse;
+    connections_service {
+        LIST_CONNECTIONS(ListConnectionsRequest) -> ListConnectionsResponse;
     }
-    QueuesService {
-        Describe(DescribeQueuesRequest) -> DescribeQueuesResponse;
-        Reset(ResetQueuesRequest) -> ResetQueuesResponse;
-        Delete(DeleteQueuesRequest) -> DeleteQueuesResponse;
-        ListDeadLetters(ListDeadLettersRequest) -> ListDeadLettersResponse;
-        ResolveDeadLetters(ResolveDeadLettersRequest) -> ResolveDeadLettersResponse;
-        DescribeConfigs(DescribeGroupConfigsRequest) -> GroupConfigs;
-        AlterConfigs(AlterGroupConfigsRequest) -> GroupConfigs;
+    groups_service {
+        FETCH_OFFSETS(FetchOffsetsRequest) -> FetchOffsetsResponse;
+        DELETE_OFFSETS(DeleteOffsetsRequest) -> DeleteOffsetsResponse;
+        DESCRIBE_GROUPS(DescribeGroupsRequest) -> DescribeGroupsResponse;
+        LIST_GROUPS(ListGroupsRequest) -> ListGroupsResponse;
+        DELETE_GROUP(DeleteGroupRequest) -> DeleteGroupResponse;
     }
-    RecoveryService {
-        DescribeLeaderless(DescribeLeaderlessRequest) -> DescribeLeaderlessResponse;
-        RecoverPartition(RecoverPartitionRequest) -> RecoverPartitionResponse;
+    offsets_service {
+        LIST_OFFSETS(ListOffsetsRequest) -> ListOffsetsResponse;
     }
     #[cfg(feature = "tools")]
-    RemoteService {
-        DescribeRemote(DescribeRemoteRequest) -> DescribeRemoteResponse;
-        ListPoints(ListPointsRequest) -> ListPointsResponse;
-        RequestPoint(RequestPointRequest) -> RequestPointResponse;
-        VerifyPoint(VerifyPointRequest) -> VerifyPointResponse;
-        Restore(RestoreRequest) -> RestoreResponse;
-        ReleaseHold(ReleaseHoldRequest) -> ReleaseHoldResponse;
-        ResetBackup(ResetBackupRequest) -> ResetBackupResponse;
-        PruneBackup(PruneBackupRequest) -> PruneBackupResponse;
+    placement_service {
+        MOVE_REPLICAS(MoveReplicasRequest) -> MoveReplicasResponse;
+        SET_REPLICATION_FACTOR(SetReplicationFactorRequest) -> SetReplicationFactorResponse;
+        CANCEL_MOVES(CancelMovesRequest) -> CancelMovesResponse;
+        LIST_MOVES(ListMovesRequest) -> ListMovesResponse;
+        TRANSFER_LEADER(TransferLeaderRequest) -> TransferLeaderResponse;
+        DECOMMISSION_BROKER(DecommissionBrokerRequest) -> DecommissionBrokerResponse;
+        CANCEL_DECOMMISSION(CancelDecommissionRequest) -> CancelDecommissionResponse;
+        REPLACE_BROKER(ReplaceBrokerRequest) -> ReplaceBrokerResponse;
+    }
+    queues_service {
+        DESCRIBE(DescribeQueuesRequest) -> DescribeQueuesResponse;
+        RESET(ResetQueuesRequest) -> ResetQueuesResponse;
+        DELETE(DeleteQueuesRequest) -> DeleteQueuesResponse;
+        LIST_DEAD_LETTERS(ListDeadLettersRequest) -> ListDeadLettersResponse;
+        RESOLVE_DEAD_LETTERS(ResolveDeadLettersRequest) -> ResolveDeadLettersResponse;
+        DESCRIBE_CONFIGS(DescribeGroupConfigsRequest) -> GroupConfigs;
+        ALTER_CONFIGS(AlterGroupConfigsRequest) -> GroupConfigs;
+    }
+    recovery_service {
+        DESCRIBE_LEADERLESS(DescribeLeaderlessRequest) -> DescribeLeaderlessResponse;
+        RECOVER_PARTITION(RecoverPartitionRequest) -> RecoverPartitionResponse;
+    }
+    #[cfg(feature = "tools")]
+    remote_service {
+        DESCRIBE_REMOTE(DescribeRemoteRequest) -> DescribeRemoteResponse;
+        LIST_POINTS(ListPointsRequest) -> ListPointsResponse;
+        REQUEST_POINT(RequestPointRequest) -> RequestPointResponse;
+        VERIFY_POINT(VerifyPointRequest) -> VerifyPointResponse;
+        RESTORE(RestoreRequest) -> RestoreResponse;
+        RELEASE_HOLD(ReleaseHoldRequest) -> ReleaseHoldResponse;
+        RESET_BACKUP(ResetBackupRequest) -> ResetBackupResponse;
+        PRUNE_BACKUP(PruneBackupRequest) -> PruneBackupResponse;
     }
     #[cfg(feature = "schemas")]
-    SchemaService {
-        RegisterSchema(RegisterSchemaRequest) -> RegisterSchemaResponse;
-        FindSchema(FindSchemaRequest) -> FindSchemaResponse;
-        CheckSchema(CheckSchemaRequest) -> CheckSchemaResponse;
-        GetSchema(GetSchemaRequest) -> GetSchemaResponse;
-        GetSchemaVersion(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
-        ListSchemaVersions(ListSchemaVersionsRequest) -> ListSchemaVersionsResponse;
-        DeleteSchemaVersions(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse;
-        GetSchemaSettings(GetSchemaSettingsRequest) -> GetSchemaSettingsResponse;
-        AlterSchemaSettings(AlterSchemaSettingsRequest) -> AlterSchemaSettingsResponse;
-        FinishSchemaImport(FinishSchemaImportRequest) -> FinishSchemaImportResponse;
+    schema_service {
+        REGISTER_SCHEMA(RegisterSchemaRequest) -> RegisterSchemaResponse;
+        FIND_SCHEMA(FindSchemaRequest) -> FindSchemaResponse;
+        CHECK_SCHEMA(CheckSchemaRequest) -> CheckSchemaResponse;
+        GET_SCHEMA(GetSchemaRequest) -> GetSchemaResponse;
+        GET_SCHEMA_VERSION(GetSchemaVersionRequest) -> GetSchemaVersionResponse;
+        LIST_SCHEMA_VERSIONS(ListSchemaVersionsRequest) -> ListSchemaVersionsResponse;
+        DELETE_SCHEMA_VERSIONS(DeleteSchemaVersionsRequest) -> DeleteSchemaVersionsResponse;
+        GET_SCHEMA_SETTINGS(GetSchemaSettingsRequest) -> GetSchemaSettingsResponse;
+        ALTER_SCHEMA_SETTINGS(AlterSchemaSettingsRequest) -> AlterSchemaSettingsResponse;
+        FINISH_SCHEMA_IMPORT(FinishSchemaImportRequest) -> FinishSchemaImportResponse;
     }
     #[cfg(feature = "tools")]
-    ScrubService {
-        Scrub(ScrubRequest) -> ScrubResponse;
+    scrub_service {
+        SCRUB(ScrubRequest) -> ScrubResponse;
     }
     #[cfg(feature = "tools")]
-    SlowLogService {
-        ListSlowOperations(ListSlowOperationsRequest) -> ListSlowOperationsResponse;
+    slow_log_service {
+        LIST_SLOW_OPERATIONS(ListSlowOperationsRequest) -> ListSlowOperationsResponse;
     }
-    TransactionsService {
-        ListTransactions(ListTransactionsRequest) -> ListTransactionsResponse;
-        DescribeTransaction(DescribeTransactionRequest) -> DescribeTransactionResponse;
-        AbortTransaction(AbortTransactionRequest) -> AbortTransactionResponse;
+    transactions_service {
+        LIST_TRANSACTIONS(ListTransactionsRequest) -> ListTransactionsResponse;
+        DESCRIBE_TRANSACTION(DescribeTransactionRequest) -> DescribeTransactionResponse;
+        ABORT_TRANSACTION(AbortTransactionRequest) -> AbortTransactionResponse;
     }
     #[cfg(feature = "tools")]
-    UpkeepService {
-        Balance(BalanceRequest) -> BalanceResponse;
-        CheckStop(CheckStopRequest) -> CheckStopResponse;
-        SetMaintenance(SetMaintenanceRequest) -> SetMaintenanceResponse;
-        CountLeaderships(CountLeadershipsRequest) -> CountLeadershipsResponse;
-        DescribeBrokerConfig(DescribeBrokerConfigRequest) -> DescribeBrokerConfigResponse;
-        AlterClusterConfig(AlterClusterConfigRequest) -> AlterClusterConfigResponse;
-        UpgradeCluster(UpgradeClusterRequest) -> UpgradeClusterResponse;
-        ReadRecentLog(ReadRecentLogRequest) -> ReadRecentLogResponse;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prost_types::FileDescriptorSet;
-
-    use super::*;
-
-    #[test]
-    fn each_method_is_declared_as_in_its_proto_file() {
-        let files = FileDescriptorSet::decode(highwater_proto::FILE_DESCRIPTOR_SET).unwrap();
-        let mut declared = Vec::new();
-        for service in files.file.iter().flat_map(|file| &file.service) {
-            for method in &service.method {
-                declared.push([
-                    service.name(),
-                    method.name(),
-                    method.input_type().trim_start_matches(".highwater.v1."),
-                    method.output_type().trim_start_matches(".highwater.v1."),
-                ]);
-            }
-        }
-        for method in METHODS {
-            assert!(declared.contains(method), "{method:?}");
-        }
+    upkeep_service {
+        BALANCE(BalanceRequest) -> BalanceResponse;
+        CHECK_STOP(CheckStopRequest) -> CheckStopResponse;
+        SET_MAINTENANCE(SetMaintenanceRequest) -> SetMaintenanceResponse;
+        COUNT_LEADERSHIPS(CountLeadershipsRequest) -> CountLeadershipsResponse;
+        DESCRIBE_BROKER_CONFIG(DescribeBrokerConfigRequest) -> DescribeBrokerConfigResponse;
+        ALTER_CLUSTER_CONFIG(AlterClusterConfigRequest) -> AlterClusterConfigResponse;
+        UPGRADE_CLUSTER(UpgradeClusterRequest) -> UpgradeClusterResponse;
+        READ_RECENT_LOG(ReadRecentLogRequest) -> ReadRecentLogResponse;
     }
 }

@@ -30,11 +30,13 @@ pub trait Transport: Send {
     fn send_request(&mut self, request: http::Request<Body>) -> HttpFuture;
 }
 
-impl<T> Transport for T
+impl<T, B> Transport for T
 where
-    T: Service<http::Request<Body>, Response = http::Response<Body>> + Send,
+    T: Service<http::Request<Body>, Response = http::Response<B>> + Send,
     T::Error: Into<StdError>,
     T::Future: Send + 'static,
+    B: hyper::body::Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<StdError>,
 {
     fn poll_capacity(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StdError>> {
         self.poll_ready(cx).map_err(Into::into)
@@ -42,7 +44,10 @@ where
 
     fn send_request(&mut self, request: http::Request<Body>) -> HttpFuture {
         let response = self.call(request);
-        Box::pin(async move { response.await.map_err(Into::into) })
+        Box::pin(async move {
+            let response = response.await.map_err(Into::<StdError>::into)?;
+            Ok(response.map(Body::new))
+        })
     }
 }
 
@@ -153,8 +158,9 @@ impl<R> fmt::Debug for Call<'_, R> {
     }
 }
 
-/// Boxes its future, which would otherwise be compiled again in each crate that awaits it.
-fn call_unary<'a>(
+/// Calls a unary method whose types are erased. The future is boxed, because it would otherwise be
+/// compiled again in each crate that awaits it.
+pub fn call_unary<'a>(
     transport: &'a mut dyn Transport,
     path: &'static str,
     request: Request<Outgoing>,
