@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use highwater_proto::description::FinalBackup;
 use highwater_proto::wire::Wire;
-use highwater_proto::{ApiError, Reason, TopicId, v1};
+use highwater_proto::{ApiError, Reason, TopicId, boxed, v1};
 
 use crate::cluster::{Cluster, Repeat};
 use crate::rpc::{Route, Rpc};
@@ -174,21 +173,20 @@ impl Admin {
     /// # Errors
     /// `TOPIC_ALREADY_EXISTS`, `INVALID_TOPIC`, `INVALID_PARTITIONS`, `INVALID_REPLICATION_FACTOR`,
     /// `INVALID_CONFIG`.
-    pub fn create_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<CreatedTopic, Error>> {
-        Box::pin(async move {
-            let (name, is_made) = (topic.request.name.clone(), !topic.request.validate_only);
-            let created = self
-                .call(Route::Any(Repeat::Unsafe), &topic.request)
-                .await?;
-            let id = TopicId::from_slice(&created.topic_id);
-            if is_made {
-                self.cluster.take_up_new_topic(&name, id).await;
-            }
-            Ok(CreatedTopic {
-                id,
-                partitions: created.partitions,
-                replication_factor: created.replication_factor,
-            })
+    #[boxed]
+    pub async fn create_topic(&self, topic: NewTopic) -> Result<CreatedTopic, Error> {
+        let (name, is_made) = (topic.request.name.clone(), !topic.request.validate_only);
+        let created = self
+            .call(Route::Any(Repeat::Unsafe), &topic.request)
+            .await?;
+        let id = TopicId::from_slice(&created.topic_id);
+        if is_made {
+            self.cluster.take_up_new_topic(&name, id).await;
+        }
+        Ok(CreatedTopic {
+            id,
+            partitions: created.partitions,
+            replication_factor: created.replication_factor,
         })
     }
 
@@ -197,30 +195,30 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::create_topic`], without `TOPIC_ALREADY_EXISTS`.
-    pub fn ensure_topic(&self, topic: NewTopic) -> BoxFuture<'_, Result<bool, Error>> {
-        Box::pin(async move {
-            let name = topic.request.name.clone();
-            match self.create_topic(topic).await {
-                Ok(_) => Ok(true),
-                // A user may be allowed to use a topic without being allowed to create it.
-                Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
-                    let existing = self.linearizable_metadata(&[name]).await?.topics;
-                    if existing.is_empty() {
-                        Err(error)
-                    } else {
-                        Ok(false)
-                    }
+    #[boxed]
+    pub async fn ensure_topic(&self, topic: NewTopic) -> Result<bool, Error> {
+        let name = topic.request.name.clone();
+        match self.create_topic(topic).await {
+            Ok(_) => Ok(true),
+            // A user may be allowed to use a topic without being allowed to create it.
+            Err(error) if error.reason() == Reason::TopicAuthorizationFailed => {
+                let existing = self.linearizable_metadata(&[name]).await?.topics;
+                if existing.is_empty() {
+                    Err(error)
+                } else {
+                    Ok(false)
                 }
-                Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
-                Err(error) => Err(error),
             }
-        })
+            Err(error) if error.reason() == Reason::TopicAlreadyExists => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Changes the configs of a topic.
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, `INVALID_CONFIG`.
+    #[boxed]
     pub async fn alter_topic(&self, name: &str, changes: ConfigChanges) -> Result<(), Error> {
         let request = v1::AlterTopicRequest {
             name: name.to_owned(),
@@ -239,6 +237,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, `UNKNOWN_TOPIC_ID`.
+    #[boxed]
     pub async fn delete_topic(&self, name: &str, id: Option<TopicId>) -> Result<(), Error> {
         self.delete_topic_with_report(name, id).await.map(drop)
     }
@@ -248,6 +247,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::delete_topic`].
+    #[boxed]
     pub async fn delete_topic_with_report(
         &self,
         name: &str,
@@ -269,6 +269,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, `INVALID_PARTITIONS`.
+    #[boxed]
     pub async fn add_partitions(&self, name: &str, total: u32) -> Result<(), Error> {
         let request = v1::AddPartitionsRequest {
             name: name.to_owned(),
@@ -285,6 +286,7 @@ impl Admin {
     /// # Errors
     /// As [`Admin::add_partitions`].
     #[cfg(feature = "tools")]
+    #[boxed]
     pub async fn validate_partitions(&self, name: &str, total: u32) -> Result<(), Error> {
         let request = v1::AddPartitionsRequest {
             name: name.to_owned(),

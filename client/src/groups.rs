@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use highwater_proto::{Offset, v1};
+use highwater_proto::{Offset, boxed, v1};
 
 use crate::cluster::Repeat;
 use crate::rpc::Route;
@@ -32,6 +31,7 @@ impl Admin {
     /// # Errors
     /// `NON_EMPTY_GROUP`; `OFFSET_OUT_OF_RANGE` for an offset beyond the end of its partition. The
     /// offsets listed before the one that failed are set.
+    #[boxed]
     pub async fn set_group_offsets(
         &self,
         group: &str,
@@ -49,31 +49,31 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::set_group_offsets`].
-    pub fn set_group_commits<'a>(
-        &'a self,
-        group: &'a str,
-        offsets: &'a [crate::OffsetCommit],
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(async move {
-            let to_commit = |commit: &crate::OffsetCommit| v1::OffsetToCommit {
-                partition: Some(named(&commit.partition.topic, commit.partition.partition)),
-                offset: commit.offset.0,
-                metadata: commit.metadata.clone(),
-                ..Default::default()
-            };
-            let request = v1::CommitOffsetsRequest {
-                group_id: group.to_owned(),
-                offsets: offsets.iter().map(to_commit).collect(),
-                ..Default::default()
-            };
-            self.cluster.commit_offsets(request).await
-        })
+    #[boxed]
+    pub async fn set_group_commits(
+        &self,
+        group: &str,
+        offsets: &[crate::OffsetCommit],
+    ) -> Result<(), Error> {
+        let to_commit = |commit: &crate::OffsetCommit| v1::OffsetToCommit {
+            partition: Some(named(&commit.partition.topic, commit.partition.partition)),
+            offset: commit.offset.0,
+            metadata: commit.metadata.clone(),
+            ..Default::default()
+        };
+        let request = v1::CommitOffsetsRequest {
+            group_id: group.to_owned(),
+            offsets: offsets.iter().map(to_commit).collect(),
+            ..Default::default()
+        };
+        self.cluster.commit_offsets(request).await
     }
 
     /// Deletes committed offsets of partitions whose topics no member of the group subscribes to.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `GROUP_SUBSCRIBED_TO_TOPIC`.
+    #[boxed]
     pub async fn delete_group_offsets(
         &self,
         group: &str,
@@ -97,6 +97,7 @@ impl Admin {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, `NON_EMPTY_GROUP`.
+    #[boxed]
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         let request = v1::DeleteGroupRequest {
             group_id: group.to_owned(),

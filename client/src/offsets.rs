@@ -3,8 +3,7 @@
 use std::future::Future;
 use std::time::Instant;
 
-use futures::future::BoxFuture;
-use highwater_proto::{ApiError, Offset, Reason, v1};
+use highwater_proto::{ApiError, Offset, Reason, boxed, v1};
 use v1::offset_spec::Spec;
 
 use crate::attempt::{Attempt, Attempts, attempt};
@@ -111,19 +110,18 @@ fn no_offset() -> Error {
 }
 
 /// Asks the partition's leader; `None` when there is no such offset.
-fn list<'a>(
-    cluster: &'a Cluster,
-    topic: &'a str,
+#[boxed]
+async fn list(
+    cluster: &Cluster,
+    topic: &str,
     partition: u32,
     spec: Spec,
     isolation: Isolation,
-) -> BoxFuture<'a, Result<Option<FoundOffset>, Error>> {
-    Box::pin(async move {
-        at_leader(cluster, topic, partition, |channel| {
-            ask(cluster, channel, topic, partition, spec, isolation)
-        })
-        .await
+) -> Result<Option<FoundOffset>, Error> {
+    at_leader(cluster, topic, partition, |channel| {
+        ask(cluster, channel, topic, partition, spec, isolation)
     })
+    .await
 }
 
 /// Sends an idempotent request to the partition's leader, following the leader if it moves, until

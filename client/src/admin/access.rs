@@ -7,8 +7,8 @@ use highwater_access::{
     RuleFilter, RulesChange, User, UserAction, Verifier,
 };
 use highwater_auth::Secret;
-use highwater_proto::v1;
 use highwater_proto::wire::Wire;
+use highwater_proto::{boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
@@ -60,11 +60,13 @@ impl Admin {
     ///
     /// # Errors
     /// `CLUSTER_AUTHORIZATION_FAILED` unless the caller is logged in as an administrator.
+    #[boxed]
     pub async fn users_with_keys(&self) -> Result<Vec<User>, Error> {
         decode(self.describe_users(None, true).await?.users)
     }
 
     /// Those whom `auth.super_users` makes administrators, stored or not.
+    #[boxed]
     pub async fn super_users(&self) -> Result<Vec<Principal>, Error> {
         let names = self.describe_users(None, false).await?.super_users;
         Ok(names.iter().flat_map(|name| name.parse()).collect())
@@ -86,6 +88,7 @@ impl Admin {
     ///
     /// # Errors
     /// `DUPLICATE_RESOURCE` if it exists.
+    #[boxed]
     pub async fn create_user(&self, user: NewUser) -> Result<Outcome, Error> {
         let verifiers = match user.password {
             Some(password) => derive(User::default(), password).await?,
@@ -123,6 +126,7 @@ impl Admin {
     ///
     /// # Errors
     /// `RESOURCE_NOT_FOUND` if there is no such user. Any name can be blocked.
+    #[boxed]
     pub async fn alter_user(&self, name: &str, action: UserAction) -> Result<Outcome, Error> {
         let repeat = match action {
             UserAction::SetBlocked(_) | UserAction::SetAdmin(_) => Repeat::Safe,
@@ -136,6 +140,7 @@ impl Admin {
     }
 
     /// The access rules that a filter selects. Any user may list their own.
+    #[boxed]
     pub async fn rules(&self, filter: &RuleFilter) -> Result<Vec<Rule>, Error> {
         let request = v1::DescribeRulesRequest {
             filter: Some(filter.encode()),
@@ -171,12 +176,14 @@ impl Admin {
     ///
     /// # Errors
     /// `LIMIT_EXCEEDED` for more than 5,000 rules.
+    #[boxed]
     pub async fn alter_rules(&self, change: &RulesChange) -> Result<Outcome, Error> {
         let request: v1::AlterRulesRequest = change.encode();
         decode(self.call(Route::Any(Repeat::Unsafe), &request).await?)
     }
 
     /// What [`alter_rules`](Self::alter_rules) would remove and add.
+    #[boxed]
     pub async fn plan_rules(&self, change: &RulesChange) -> Result<Outcome, Error> {
         let request = v1::AlterRulesRequest {
             validate_only: true,
@@ -217,6 +224,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` for a limit that this kind of entity cannot have.
+    #[boxed]
     pub async fn alter_quota(&self, change: &QuotaChange) -> Result<Outcome, Error> {
         let request: v1::AlterQuotaRequest = change.encode();
         decode(self.call(Route::Any(Repeat::Safe), &request).await?)

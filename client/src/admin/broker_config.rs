@@ -1,6 +1,6 @@
 //! The configuration of brokers, and their logs.
 
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::Admin;
 use crate::Error;
@@ -30,6 +30,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    #[boxed]
     pub async fn broker_config(&self, broker: u32) -> Result<Vec<BrokerConfigValue>, Error> {
         let request = v1::DescribeBrokerConfigRequest {};
         let address = self.address_of(broker).await?;
@@ -71,6 +72,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    #[boxed]
     pub async fn recent_log(&self, broker: u32) -> Result<Vec<String>, Error> {
         let request = v1::ReadRecentLogRequest {};
         let address = self.address_of(broker).await?;

@@ -1,6 +1,6 @@
 //! The clocks of brokers.
 
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::Admin;
 use crate::Error;
@@ -14,6 +14,7 @@ impl Admin {
     /// # Errors
     /// `POLICY_VIOLATION` while the other brokers' clocks disagree; `INVALID_REQUEST` if the
     /// cluster has no such broker.
+    #[boxed]
     pub async fn trust_clock(&self, broker: u32) -> Result<i64, Error> {
         let request = v1::TrustClockRequest {};
         let address = self.address_of(broker).await?;

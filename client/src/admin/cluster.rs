@@ -1,7 +1,7 @@
 //! Describing the cluster and its brokers.
 
 use highwater_proto::description::{BrokerDescription, BrokerStatus, ClusterDescription};
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
@@ -13,6 +13,7 @@ impl Admin {
     ///
     /// # Errors
     /// The broker cannot be reached.
+    #[boxed]
     pub async fn cluster(&self) -> Result<ClusterDescription, Error> {
         let request = v1::DescribeClusterRequest {};
         let response = self.call(Route::Any(Repeat::Safe), &request).await?;
@@ -24,6 +25,7 @@ impl Admin {
     ///
     /// # Errors
     /// The broker cannot be reached.
+    #[boxed]
     pub async fn broker_status(&self, broker: &BrokerDescription) -> Result<BrokerStatus, Error> {
         let request = v1::DescribeClusterRequest {};
         let route = Route::BrokerBriefly(&broker.address);

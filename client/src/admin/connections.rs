@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use highwater_proto::{ApiError, Reason, v1};
+use highwater_proto::{ApiError, Reason, boxed, v1};
 
 use super::Admin;
 use crate::rpc::Route;
@@ -38,6 +37,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    #[boxed]
     pub async fn connections(&self, broker: u32) -> Result<Vec<ClientConnection>, Error> {
         let address = self.address_of(broker).await?;
         let mut all: Vec<ClientConnection> = Vec::new();
@@ -53,16 +53,15 @@ impl Admin {
     }
 
     /// The address of a broker, for a request about that broker alone.
-    pub(super) fn address_of(&self, broker: u32) -> BoxFuture<'_, Result<String, Error>> {
-        Box::pin(async move {
-            let brokers = self.metadata(&[]).await?.brokers;
-            let at = brokers.iter().find(|at| at.broker_id == broker);
-            let at = at.ok_or_else(|| {
-                let message = format!("the cluster has no broker {broker}");
-                Error::Api(ApiError::new(Reason::InvalidRequest, message))
-            })?;
-            Ok(metadata::address_of(at))
-        })
+    #[boxed]
+    pub(super) async fn address_of(&self, broker: u32) -> Result<String, Error> {
+        let brokers = self.metadata(&[]).await?.brokers;
+        let at = brokers.iter().find(|at| at.broker_id == broker);
+        let at = at.ok_or_else(|| {
+            let message = format!("the cluster has no broker {broker}");
+            Error::Api(ApiError::new(Reason::InvalidRequest, message))
+        })?;
+        Ok(metadata::address_of(at))
     }
 }
 

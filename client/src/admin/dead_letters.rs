@@ -3,7 +3,7 @@
 use std::ops::{Bound, RangeBounds};
 
 use highwater_proto::description::DeadLetter;
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
@@ -17,6 +17,7 @@ impl Admin {
     /// # Errors
     /// `QUEUE_NOT_OPEN` if the group has no queue there. The user needs `read` on the group and on
     /// the topic.
+    #[boxed]
     pub async fn dead_letters(
         &self,
         group: &str,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::description::BrokerDescription;
-use highwater_proto::{Offset, v1};
+use highwater_proto::{Offset, boxed, v1};
 
 use super::Admin;
 use crate::groups::of_partition;
@@ -215,6 +215,7 @@ impl Admin {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete when the request timeout has
     /// passed.
+    #[boxed]
     pub async fn groups(&self) -> Result<Vec<GroupSummary>, Error> {
         let groups = self.list_groups().await?;
         Ok(groups.into_iter().map(GroupSummary::from).collect())
@@ -226,6 +227,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     #[cfg(feature = "tools")]
+    #[boxed]
     pub async fn groups_on(&self, broker: &BrokerDescription) -> Result<CoordinatedGroups, Error> {
         let route = Route::Broker(&broker.address);
         let answer = self.call(route, &v1::ListGroupsRequest {}).await?;
@@ -239,6 +241,7 @@ impl Admin {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
+    #[boxed]
     pub async fn group(&self, id: &str) -> Result<GroupDescription, Error> {
         Ok(self.describe_group(id).await?.into())
     }
@@ -248,6 +251,7 @@ impl Admin {
     ///
     /// # Errors
     /// The group's coordinator cannot be reached.
+    #[boxed]
     pub async fn committed_offsets(
         &self,
         group: &str,
@@ -260,6 +264,7 @@ impl Admin {
     ///
     /// # Errors
     /// The group's coordinator cannot be reached.
+    #[boxed]
     pub async fn commits(&self, group: &str) -> Result<GroupCommits, Error> {
         let answer = self.fetch_all_offsets(group).await?;
         let mut commits = GroupCommits {

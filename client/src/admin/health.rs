@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use highwater_proto::description::{BrokerDescription, BrokerStatus, Finding, HealthState};
 use highwater_proto::election::Election;
-use highwater_proto::{FindingReason, TopicPartition};
+use highwater_proto::{FindingReason, TopicPartition, boxed};
 use tokio::time::timeout;
 
 use super::question::{self, Silence, as_others_see_it};
@@ -64,36 +64,34 @@ impl Admin {
     ///
     /// # Errors
     /// No broker can be reached; `CLUSTER_AUTHORIZATION_FAILED`.
-    pub fn health(&self) -> BoxFuture<'_, Result<ClusterHealth, Error>> {
-        Box::pin(async move {
-            let newest = timeout(CONTROLLER_PATIENCE, self.linearizable_topology(&[]));
-            let topology = match newest.await {
-                Ok(Ok(topology)) => topology,
-                _ => self.topology(&[]).await?,
-            };
-            self.health_of(topology).await
-        })
+    #[boxed]
+    pub async fn health(&self) -> Result<ClusterHealth, Error> {
+        let newest = timeout(CONTROLLER_PATIENCE, self.linearizable_topology(&[]));
+        let topology = match newest.await {
+            Ok(Ok(topology)) => topology,
+            _ => self.topology(&[]).await?,
+        };
+        self.health_of(topology).await
     }
 
     /// As [`Admin::health`], for the brokers and topics of a topology that is at hand.
     ///
     /// # Errors
     /// `CLUSTER_AUTHORIZATION_FAILED`.
-    pub fn health_of(&self, mut topology: Topology) -> BoxFuture<'_, Result<ClusterHealth, Error>> {
-        Box::pin(async move {
-            let views = topology.brokers.iter().map(|broker| async move {
-                let known = question::ask(broker, self.metadata_on(&broker.address)).await;
-                Some((broker.id, Topology::try_from(known.ok()?).ok()?))
-            });
-            let (brokers, elections, views) = futures::join!(
-                question::describe_brokers(self, &topology.brokers),
-                question::elections(self, &topology.brokers),
-                join_all(views)
-            );
-            let views: Vec<_> = views.into_iter().flatten().collect();
-            confirm_leaders(&mut topology, &views, &elections);
-            Ok(ClusterHealth::new(topology, brokers?, &elections))
-        })
+    #[boxed]
+    pub async fn health_of(&self, mut topology: Topology) -> Result<ClusterHealth, Error> {
+        let views = topology.brokers.iter().map(|broker| async move {
+            let known = question::ask(broker, self.metadata_on(&broker.address)).await;
+            Some((broker.id, Topology::try_from(known.ok()?).ok()?))
+        });
+        let (brokers, elections, views) = futures::join!(
+            question::describe_brokers(self, &topology.brokers),
+            question::elections(self, &topology.brokers),
+            join_all(views)
+        );
+        let views: Vec<_> = views.into_iter().flatten().collect();
+        confirm_leaders(&mut topology, &views, &elections);
+        Ok(ClusterHealth::new(topology, brokers?, &elections))
     }
 }
 

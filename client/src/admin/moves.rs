@@ -1,6 +1,6 @@
 //! Replica placement, leadership transfer and broker replacement.
 
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::Admin;
 use crate::Error;
@@ -50,6 +50,7 @@ impl Admin {
     /// # Errors
     /// `INVALID_REPLICA_ASSIGNMENT` if `to` has no replica of the partition; `NOT_ENOUGH_REPLICAS`
     /// if its replica is behind.
+    #[boxed]
     pub async fn transfer_leader(
         &self,
         topic: &str,
@@ -70,6 +71,7 @@ impl Admin {
     /// # Errors
     /// `POLICY_VIOLATION` while the broker is up; `INVALID_REQUEST` if the cluster has no such
     /// broker.
+    #[boxed]
     pub async fn replace_broker(&self, broker: u32, validate_only: bool) -> Result<(), Error> {
         let request = v1::ReplaceBrokerRequest {
             broker_id: broker,

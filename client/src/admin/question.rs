@@ -8,10 +8,10 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all, try_join_all};
+use futures::future::{join_all, try_join_all};
 use highwater_proto::description::{BrokerDescription, BrokerStatus};
 use highwater_proto::election::Election;
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -118,46 +118,44 @@ pub async fn ask_within<T>(
 ///
 /// # Errors
 /// The user may not describe the cluster, which says nothing about a broker's health.
-pub fn describe_brokers<'a>(
-    admin: &'a Admin,
-    brokers: &'a [BrokerDescription],
-) -> BoxFuture<'a, Result<Vec<BrokerReport>, Error>> {
-    Box::pin(async move {
-        let asked = brokers.iter().map(|broker| async move {
-            let described = async {
-                match admin.broker_status(broker).await {
-                    Err(error) if error.reason() == Reason::ClusterAuthorizationFailed => {
-                        Ok(Err(error))
-                    }
-                    described => described.map(Ok),
+#[boxed]
+pub async fn describe_brokers(
+    admin: &Admin,
+    brokers: &[BrokerDescription],
+) -> Result<Vec<BrokerReport>, Error> {
+    let asked = brokers.iter().map(|broker| async move {
+        let described = async {
+            match admin.broker_status(broker).await {
+                Err(error) if error.reason() == Reason::ClusterAuthorizationFailed => {
+                    Ok(Err(error))
                 }
-            };
-            let status = match ask(broker, described).await {
-                Ok(allowed) => Ok(allowed?),
-                Err(silence) => Err(silence),
-            };
-            let broker = broker.clone();
-            Ok(BrokerReport { broker, status })
-        });
-        try_join_all(asked).await
-    })
+                described => described.map(Ok),
+            }
+        };
+        let status = match ask(broker, described).await {
+            Ok(allowed) => Ok(allowed?),
+            Err(silence) => Err(silence),
+        };
+        let broker = broker.clone();
+        Ok(BrokerReport { broker, status })
+    });
+    try_join_all(asked).await
 }
 
 /// The partitions without a leader, from the same answers as a recovery. Those with a replica on a
 /// broker that is up and does not answer are left out.
-pub fn elections<'a>(
-    admin: &'a Admin,
-    brokers: &'a [BrokerDescription],
-) -> BoxFuture<'a, BTreeMap<TopicPartition, Election>> {
-    Box::pin(async move {
-        let asked = brokers.iter().map(|broker| async move {
-            let request = v1::DescribeLeaderlessRequest::default();
-            let said = ask(broker, admin.leaderless_on(&broker.address, request)).await;
-            (said.is_ok() || broker.is_up).then(|| (broker.id, said.unwrap_or_default()))
-        });
-        let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        recovery::elections(&answers)
-    })
+#[boxed]
+pub async fn elections(
+    admin: &Admin,
+    brokers: &[BrokerDescription],
+) -> BTreeMap<TopicPartition, Election> {
+    let asked = brokers.iter().map(|broker| async move {
+        let request = v1::DescribeLeaderlessRequest::default();
+        let said = ask(broker, admin.leaderless_on(&broker.address, request)).await;
+        (said.is_ok() || broker.is_up).then(|| (broker.id, said.unwrap_or_default()))
+    });
+    let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+    recovery::elections(&answers)
 }
 
 /// The partitions that get no leader by themselves, each with why and what helps.

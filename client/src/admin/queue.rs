@@ -1,7 +1,7 @@
 //! The queues of share groups, and the configs of groups.
 
 use highwater_proto::description::{GroupConfig, QueueState};
-use highwater_proto::{Offset, v1};
+use highwater_proto::{Offset, boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
@@ -28,6 +28,7 @@ impl Admin {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`, also for a consumer group.
+    #[boxed]
     pub async fn describe_queues(&self, group: &str) -> Result<Vec<QueueDescription>, Error> {
         let request = v1::DescribeQueuesRequest {
             group_id: group.to_owned(),
@@ -45,6 +46,7 @@ impl Admin {
     /// # Errors
     /// `NON_EMPTY_GROUP`, `UNKNOWN_TOPIC_OR_PARTITION`, and `GROUP_ID_NOT_FOUND` for a consumer
     /// group. After `REQUEST_TIMED_OUT` the reset may still be made.
+    #[boxed]
     pub async fn reset_queues(
         &self,
         group: &str,
@@ -83,6 +85,7 @@ impl Admin {
     ///
     /// # Errors
     /// `GROUP_AUTHORIZATION_FAILED`.
+    #[boxed]
     pub async fn group_configs(&self, group: &str) -> Result<Vec<GroupConfig>, Error> {
         let request = v1::DescribeGroupConfigsRequest {
             group_id: group.to_owned(),

@@ -1,7 +1,7 @@
 //! Starting, watching and cancelling moves of replicas.
 
 use highwater_proto::description::{BrokerDescription, OngoingMove, PlannedMove};
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::{Admin, Moves, decode};
 use crate::Error;
@@ -152,6 +152,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if the broker is not being decommissioned.
+    #[boxed]
     pub async fn recommission_broker(&self, broker: u32) -> Result<Vec<PlannedMove>, Error> {
         let request = v1::CancelDecommissionRequest { broker_id: broker };
         let answer = self.call(Route::Any(Repeat::Unsafe), &request).await?;

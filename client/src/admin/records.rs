@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use highwater_proto::{ApiError, Offset, Reason, v1};
+use highwater_proto::{ApiError, Offset, Reason, boxed, v1};
 
 use super::Admin;
 use crate::offsets::{self, FoundOffset, StartOffset};
@@ -15,6 +14,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::find_offset`].
+    #[boxed]
     pub async fn high_watermark(&self, topic: &str, partition: u32) -> Result<Offset, Error> {
         let admin = self.isolation(Isolation::Uncommitted);
         Ok(admin
@@ -28,6 +28,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::high_watermark`].
+    #[boxed]
     pub async fn await_transactions(&self, topic: &str, partition: u32) -> Result<(), Error> {
         const INTERVAL: Duration = Duration::from_millis(50);
         let end = self.high_watermark(topic, partition).await?;
@@ -43,48 +44,48 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, `OFFSET_OUT_OF_RANGE`.
-    pub fn trim_partition<'a>(
-        &'a self,
-        topic: &'a str,
+    #[boxed]
+    pub async fn trim_partition(
+        &self,
+        topic: &str,
         partition: u32,
         before: Option<Offset>,
-    ) -> BoxFuture<'a, Result<Offset, Error>> {
-        Box::pin(async move {
-            let request = v1::TrimPartitionsRequest {
-                items: vec![v1::TrimItem {
-                    partition: Some(v1::TopicPartition {
-                        topic: topic.to_owned(),
-                        partition,
-                        ..v1::TopicPartition::default()
-                    }),
-                    before_offset: before.map(u64::from),
-                }],
-                override_owner: self.override_owner,
-            };
-            let trim = |channel| {
-                let request = self.cluster.request(request.clone());
-                async move {
-                    let answer = rpc::send(channel, request).await?;
-                    match answer.into_inner().outcomes.into_iter().next() {
-                        Some(v1::TrimOutcome {
-                            error: Some(error), ..
-                        }) => Err(error.into()),
-                        Some(outcome) => Ok(Offset(outcome.log_start_offset)),
-                        None => Err(ApiError::new(
-                            Reason::UnknownServerError,
-                            "the broker answered nothing for the partition",
-                        )),
-                    }
+    ) -> Result<Offset, Error> {
+        let request = v1::TrimPartitionsRequest {
+            items: vec![v1::TrimItem {
+                partition: Some(v1::TopicPartition {
+                    topic: topic.to_owned(),
+                    partition,
+                    ..v1::TopicPartition::default()
+                }),
+                before_offset: before.map(u64::from),
+            }],
+            override_owner: self.override_owner,
+        };
+        let trim = |channel| {
+            let request = self.cluster.request(request.clone());
+            async move {
+                let answer = rpc::send(channel, request).await?;
+                match answer.into_inner().outcomes.into_iter().next() {
+                    Some(v1::TrimOutcome {
+                        error: Some(error), ..
+                    }) => Err(error.into()),
+                    Some(outcome) => Ok(Offset(outcome.log_start_offset)),
+                    None => Err(ApiError::new(
+                        Reason::UnknownServerError,
+                        "the broker answered nothing for the partition",
+                    )),
                 }
-            };
-            offsets::at_leader(&self.cluster, topic, partition, trim).await
-        })
+            }
+        };
+        offsets::at_leader(&self.cluster, topic, partition, trim).await
     }
 
     /// Finds an offset of a partition: its first, its next, or the first at or after a time.
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, or the partition's leader cannot be reached.
+    #[boxed]
     pub async fn find_offset(
         &self,
         topic: &str,
@@ -99,6 +100,7 @@ impl Admin {
     /// # Errors
     /// `TOPIC_AUTHORIZATION_FAILED`, or the topic's metadata is not available.
     #[cfg(feature = "tools")]
+    #[boxed]
     pub async fn check_may_read(&self, topic: &str) -> Result<(), Error> {
         crate::RawClient::check_may_read(&self.cluster, topic).await
     }
@@ -110,6 +112,7 @@ impl Admin {
     /// `UNKNOWN_TOPIC_OR_PARTITION`, or the partition's leader cannot be reached. A broker of 0.1.2
     /// answers with `INVALID_REQUEST`.
     #[cfg(feature = "tools")]
+    #[boxed]
     pub async fn end_of_older(
         &self,
         topic: &str,
@@ -124,6 +127,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`, or the partition's leader cannot be reached.
+    #[boxed]
     pub async fn record_at(
         &self,
         topic: &str,

@@ -1,7 +1,7 @@
 //! Recovery of partitions that lost the majority of their replicas.
 
-use futures::future::{BoxFuture, join_all};
-use highwater_proto::{ApiError, Reason, v1};
+use futures::future::join_all;
+use highwater_proto::{ApiError, Reason, boxed, v1};
 
 use super::Admin;
 use crate::recovery::{OfflinePartition, plan};
@@ -16,6 +16,7 @@ impl Admin {
     /// # Errors
     /// No broker can be reached, or a broker that is up does not answer. Its replicas would wrongly
     /// count as lost.
+    #[boxed]
     pub async fn lost_partitions(&self, topics: &[String]) -> Result<Vec<OfflinePartition>, Error> {
         self.lost_partitions_keeping(topics, &[]).await
     }
@@ -26,27 +27,26 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::lost_partitions`].
-    pub fn lost_partitions_keeping<'a>(
-        &'a self,
-        topics: &'a [String],
-        logs: &'a [u64],
-    ) -> BoxFuture<'a, Result<Vec<OfflinePartition>, Error>> {
-        Box::pin(async move {
-            let brokers = self.metadata(&[]).await?.brokers;
-            let up = brokers.into_iter().filter(|broker| broker.alive);
-            let asked = up.map(|broker| async move {
-                let request = v1::DescribeLeaderlessRequest {
-                    topics: topics.to_vec(),
-                    with_transactions: true,
-                };
-                let address = metadata::address_of(&broker);
-                let answer = self.leaderless_on(&address, request).await?;
-                Ok::<_, Error>((broker.broker_id, answer))
-            });
-            let answers = join_all(asked).await;
-            let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
-            Ok(plan(&answers, logs))
-        })
+    #[boxed]
+    pub async fn lost_partitions_keeping(
+        &self,
+        topics: &[String],
+        logs: &[u64],
+    ) -> Result<Vec<OfflinePartition>, Error> {
+        let brokers = self.metadata(&[]).await?.brokers;
+        let up = brokers.into_iter().filter(|broker| broker.alive);
+        let asked = up.map(|broker| async move {
+            let request = v1::DescribeLeaderlessRequest {
+                topics: topics.to_vec(),
+                with_transactions: true,
+            };
+            let address = metadata::address_of(&broker);
+            let answer = self.leaderless_on(&address, request).await?;
+            Ok::<_, Error>((broker.broker_id, answer))
+        });
+        let answers = join_all(asked).await;
+        let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
+        Ok(plan(&answers, logs))
     }
 
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas
@@ -57,6 +57,7 @@ impl Admin {
     /// `POLICY_VIOLATION` if the partition has changed since [`Admin::lost_partitions`], if it has
     /// a majority again, or while one of its missing brokers may still come back: see
     /// [`OfflinePartition::silent`].
+    #[boxed]
     pub async fn recover_partition(&self, lost: &OfflinePartition) -> Result<(), Error> {
         let survivor = lost.survivor.as_ref().map(|survivor| survivor.broker);
         let brokers = self.metadata(&[]).await?.brokers;

@@ -3,7 +3,7 @@
 use highwater_proto::description::{
     BackupStatus, Point, Pruning, Release, RestorePlan, VerifiedPoint,
 };
-use highwater_proto::{Reason, v1};
+use highwater_proto::{Reason, boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
@@ -75,6 +75,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNSUPPORTED` from a broker that is too old.
+    #[boxed]
     pub async fn backup_status(&self) -> Result<BackupStatus, Error> {
         let request = v1::DescribeRemoteRequest {};
         let status = self.call(Route::Any(Repeat::Safe), &request).await?;
@@ -107,6 +108,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::points`].
+    #[boxed]
     pub async fn backed_up_clusters(&self) -> Result<Vec<Point>, Error> {
         self.list_points("", true, "").await
     }
@@ -116,6 +118,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if the cluster takes no points.
+    #[boxed]
     pub async fn request_point(&self) -> Result<u64, Error> {
         let request = v1::RequestPointRequest {};
         let response = self.call(Route::Any(Repeat::Safe), &request).await?;
@@ -173,6 +176,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` says why it cannot be made; those of [`Admin::create_topic`].
+    #[boxed]
     pub async fn restore(&self, restore: Restore) -> Result<RestorePlan, Error> {
         self.ask_to_restore(restore.0, Repeat::Unsafe).await
     }
@@ -181,6 +185,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::restore`].
+    #[boxed]
     pub async fn plan_restore(&self, mut restore: Restore) -> Result<RestorePlan, Error> {
         restore.0.validate_only = true;
         self.ask_to_restore(restore.0, Repeat::Safe).await
@@ -191,6 +196,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` without a hold or such a point, and while the old cluster still runs.
+    #[boxed]
     pub async fn release_hold(&self) -> Result<Release, Error> {
         self.ask_to_release(false, Repeat::Unsafe).await
     }
@@ -199,6 +205,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::release_hold`], but it needs no point.
+    #[boxed]
     pub async fn plan_release(&self) -> Result<Release, Error> {
         self.ask_to_release(true, Repeat::Safe).await
     }
@@ -208,6 +215,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` if the cluster has no backup; as [`Admin::points`].
+    #[boxed]
     pub async fn reset_backup(&self) -> Result<u64, Error> {
         self.ask_to_reset(false, Repeat::Unsafe).await
     }
@@ -216,6 +224,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::reset_backup`].
+    #[boxed]
     pub async fn plan_backup_reset(&self) -> Result<u64, Error> {
         self.ask_to_reset(true, Repeat::Safe).await
     }
@@ -225,6 +234,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` during a hold and without an exact point; as [`Admin::points`].
+    #[boxed]
     pub async fn prune_backup(&self) -> Result<Pruning, Error> {
         self.ask_to_prune(false, Repeat::Unsafe).await
     }
@@ -233,6 +243,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::prune_backup`].
+    #[boxed]
     pub async fn plan_pruning(&self) -> Result<Pruning, Error> {
         self.ask_to_prune(true, Repeat::Safe).await
     }

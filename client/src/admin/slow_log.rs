@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::Admin;
 use crate::Error;
@@ -30,6 +30,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if the cluster has no such broker; `UNSUPPORTED` if it is too old.
+    #[boxed]
     pub async fn slow_operations(
         &self,
         broker: u32,

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::join_all;
 use highwater_proto::description::{
     BrokerDescription, PartitionDescription, ReplicaState, TopicDescription,
 };
-use highwater_proto::{BrokerId, TopicId, v1};
+use highwater_proto::{BrokerId, TopicId, boxed, v1};
 
 use super::{Admin, decode, prevailing_view};
 use crate::Error;
@@ -30,18 +30,17 @@ impl Admin {
     ///
     /// # Errors
     /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
-    pub fn topics(&self) -> BoxFuture<'_, Result<Vec<TopicSummary>, Error>> {
-        Box::pin(async move {
-            let mut summaries = Vec::new();
-            for topic in self.linearizable_metadata(&[]).await?.topics {
-                summaries.push(TopicSummary {
-                    id: decode(topic.topic_id)?,
-                    name: topic.name,
-                    partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-                });
-            }
-            Ok(summaries)
-        })
+    #[boxed]
+    pub async fn topics(&self) -> Result<Vec<TopicSummary>, Error> {
+        let mut summaries = Vec::new();
+        for topic in self.linearizable_metadata(&[]).await?.topics {
+            summaries.push(TopicSummary {
+                id: decode(topic.topic_id)?,
+                name: topic.name,
+                partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+            });
+        }
+        Ok(summaries)
     }
 
     /// Describes a topic: its configs and, for each partition, leader, replicas, offsets and size.
@@ -51,6 +50,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`.
+    #[boxed]
     pub async fn topic(&self, name: &str) -> Result<TopicDescription, Error> {
         self.describe_with_leaders(name, false).await
     }
@@ -59,6 +59,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION`; `TOPIC_AUTHORIZATION_FAILED` for such a user.
+    #[boxed]
     pub async fn topic_with_configs(&self, name: &str) -> Result<TopicDescription, Error> {
         self.describe_with_leaders(name, true).await
     }
@@ -69,6 +70,7 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached; `UNKNOWN_TOPIC_OR_PARTITION`.
     #[cfg(feature = "tools")]
+    #[boxed]
     pub async fn topic_on(
         &self,
         broker: &BrokerDescription,
@@ -84,55 +86,54 @@ impl Admin {
     }
 
     /// Asks any broker, and each partition's leader for its part.
-    fn describe_with_leaders<'a>(
-        &'a self,
-        name: &'a str,
+    #[boxed]
+    async fn describe_with_leaders(
+        &self,
+        name: &str,
         needs_configs: bool,
-    ) -> BoxFuture<'a, Result<TopicDescription, Error>> {
-        Box::pin(async move {
+    ) -> Result<TopicDescription, Error> {
+        let request = v1::DescribeTopicRequest {
+            name: name.to_owned(),
+            as_known_here: false,
+            needs_configs,
+        };
+        let response = self.call(Route::Any(Repeat::Safe), &request).await?;
+        let mut topic: TopicDescription = decode(response)?;
+        let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
+        let leader_here = |partition: &PartitionDescription| {
+            let leads = partition.replica.as_ref()?.state == ReplicaState::Leading;
+            partition.leader.filter(|_| leads)
+        };
+        let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
+        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader).collect();
+        let down = metadata.down.clone();
+        // The metadata is not held while waiting: each update meanwhile would copy all topics.
+        let asked = leaders.into_iter().map(move |leader| {
+            // One that counts as down may still serve reads, but gets no metadata any more.
             let request = v1::DescribeTopicRequest {
-                name: name.to_owned(),
-                as_known_here: false,
-                needs_configs,
+                as_known_here: metadata.down.contains(&BrokerId(leader)),
+                ..request.clone()
             };
-            let response = self.call(Route::Any(Repeat::Safe), &request).await?;
-            let mut topic: TopicDescription = decode(response)?;
-            let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
-            let leader_here = |partition: &PartitionDescription| {
-                let leads = partition.replica.as_ref()?.state == ReplicaState::Leading;
-                partition.leader.filter(|_| leads)
-            };
-            let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
-            let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader).collect();
-            let down = metadata.down.clone();
-            // The metadata is not held while waiting: each update meanwhile would copy all topics.
-            let asked = leaders.into_iter().map(move |leader| {
-                // One that counts as down may still serve reads, but gets no metadata any more.
-                let request = v1::DescribeTopicRequest {
-                    as_known_here: metadata.down.contains(&BrokerId(leader)),
-                    ..request.clone()
-                };
-                let address = metadata.address(BrokerId(leader)).map(str::to_owned);
-                async move {
-                    let address = address?;
-                    let route = Route::BrokerBriefly(&address);
-                    let described = self.call(route, &request).await.ok()?;
-                    Some((leader, decode::<TopicDescription, _>(described).ok()?))
-                }
-            });
-            let mut answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-            answers.retain(|(_, described)| described.id == topic.id);
-            for (number, partition) in topic.partitions.iter_mut().enumerate() {
-                let there = answers.iter().filter_map(|(broker, described)| {
-                    Some((Some(*broker), described.partitions.get(number)?))
-                });
-                // Of equal views the last wins.
-                let views = there.chain([(leader_here(partition), &*partition)]);
-                if let Some(view) = prevailing_view(views, |id| !down.contains(&BrokerId(id))) {
-                    *partition = view;
-                }
+            let address = metadata.address(BrokerId(leader)).map(str::to_owned);
+            async move {
+                let address = address?;
+                let route = Route::BrokerBriefly(&address);
+                let described = self.call(route, &request).await.ok()?;
+                Some((leader, decode::<TopicDescription, _>(described).ok()?))
             }
-            Ok(topic)
-        })
+        });
+        let mut answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        answers.retain(|(_, described)| described.id == topic.id);
+        for (number, partition) in topic.partitions.iter_mut().enumerate() {
+            let there = answers.iter().filter_map(|(broker, described)| {
+                Some((Some(*broker), described.partitions.get(number)?))
+            });
+            // Of equal views the last wins.
+            let views = there.chain([(leader_here(partition), &*partition)]);
+            if let Some(view) = prevailing_view(views, |id| !down.contains(&BrokerId(id))) {
+                *partition = view;
+            }
+        }
+        Ok(topic)
     }
 }

@@ -1,7 +1,7 @@
 //! Which brokers hold and lead the partitions of topics.
 
 use highwater_proto::description::{BrokerDescription, PartitionDescription};
-use highwater_proto::{TopicId, v1};
+use highwater_proto::{TopicId, boxed, v1};
 
 use super::{Admin, decode};
 use crate::{Error, metadata};
@@ -74,6 +74,7 @@ impl Admin {
     ///
     /// # Errors
     /// The broker cannot be reached.
+    #[boxed]
     pub async fn topology(&self, topics: &[String]) -> Result<Topology, Error> {
         self.metadata(topics).await?.try_into()
     }
@@ -82,6 +83,7 @@ impl Admin {
     ///
     /// # Errors
     /// The broker cannot be reached; `NOT_CONTROLLER` while the controller has no leader.
+    #[boxed]
     pub async fn linearizable_topology(&self, topics: &[String]) -> Result<Topology, Error> {
         self.linearizable_metadata(topics).await?.try_into()
     }

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use highwater_proto::{TopicPartition, v1};
+use highwater_proto::{TopicPartition, boxed, v1};
 
 use crate::cluster::Repeat;
 use crate::rpc::{self, Route};
@@ -105,6 +104,7 @@ impl Admin {
     ///
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` if the list is still incomplete after the request timeout.
+    #[boxed]
     pub async fn transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
         self.list_transactions(false).await
     }
@@ -113,34 +113,35 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::transactions`].
+    #[boxed]
     pub async fn open_transactions(&self) -> Result<Vec<TransactionDescription>, Error> {
         self.list_transactions(true).await
     }
 
-    fn list_transactions(
+    #[boxed]
+    async fn list_transactions(
         &self,
         open_only: bool,
-    ) -> BoxFuture<'_, Result<Vec<TransactionDescription>, Error>> {
-        Box::pin(async move {
-            let listed = self.cluster.ask_all_coordinators(|line| async move {
-                let request = self
-                    .cluster
-                    .request(v1::ListTransactionsRequest { open_only });
-                let answer = rpc::send(line, request).await?;
-                Ok(answer.map(|answer| (answer.transactions, answer.elsewhere)))
-            });
-            let mut listed: Vec<TransactionDescription> =
-                listed.await?.into_iter().map(Into::into).collect();
-            listed.sort_by(|a, b| a.owner.cmp(&b.owner));
-            listed.dedup_by(|a, b| a.owner == b.owner);
-            Ok(listed)
-        })
+    ) -> Result<Vec<TransactionDescription>, Error> {
+        let listed = self.cluster.ask_all_coordinators(|line| async move {
+            let request = self
+                .cluster
+                .request(v1::ListTransactionsRequest { open_only });
+            let answer = rpc::send(line, request).await?;
+            Ok(answer.map(|answer| (answer.transactions, answer.elsewhere)))
+        });
+        let mut listed: Vec<TransactionDescription> =
+            listed.await?.into_iter().map(Into::into).collect();
+        listed.sort_by(|a, b| a.owner.cmp(&b.owner));
+        listed.dedup_by(|a, b| a.owner == b.owner);
+        Ok(listed)
     }
 
     /// Describes an owner's current or last transaction.
     ///
     /// # Errors
     /// `TRANSACTIONAL_ID_NOT_FOUND`.
+    #[boxed]
     pub async fn transaction(
         &self,
         owner: &TransactionOwner,
@@ -159,6 +160,7 @@ impl Admin {
     ///
     /// # Errors
     /// `TRANSACTIONAL_ID_NOT_FOUND`.
+    #[boxed]
     pub async fn abort_transaction(
         &self,
         transaction: &TransactionDescription,

@@ -1,7 +1,7 @@
 //! Balancing the cluster, and preparing brokers for a stop.
 
 use highwater_proto::description::{Balancing, PlannedMove};
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
@@ -36,6 +36,7 @@ impl Admin {
     ///
     /// # Errors
     /// `POLICY_VIOLATION` while a broker is down.
+    #[boxed]
     pub async fn balance(&self) -> Result<Balancing, Error> {
         self.ask_to_balance(false).await
     }
@@ -44,6 +45,7 @@ impl Admin {
     ///
     /// # Errors
     /// As [`Admin::balance`].
+    #[boxed]
     pub async fn plan_balance(&self) -> Result<Vec<PlannedMove>, Error> {
         Ok(self.ask_to_balance(true).await?.moves)
     }
@@ -52,6 +54,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` unless they are brokers of the cluster.
+    #[boxed]
     pub async fn check_stop(&self, brokers: &[u32]) -> Result<StopCheck, Error> {
         let broker_ids = brokers.to_vec();
         let request = v1::CheckStopRequest { broker_ids };
@@ -68,6 +71,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if there is no such broker.
+    #[boxed]
     pub async fn set_maintenance(&self, broker_id: u32, enabled: bool) -> Result<(), Error> {
         let request = v1::SetMaintenanceRequest { broker_id, enabled };
         self.call(Route::Any(Repeat::Safe), &request).await?;
@@ -79,6 +83,7 @@ impl Admin {
     ///
     /// # Errors
     /// `UNSUPPORTED` until all brokers are upgraded.
+    #[boxed]
     pub async fn upgrade_cluster(&self) -> Result<u32, Error> {
         let request = v1::UpgradeClusterRequest {};
         let response = self.call(Route::Any(Repeat::Safe), &request).await?;
@@ -89,6 +94,7 @@ impl Admin {
     ///
     /// # Errors
     /// `INVALID_REQUEST` if there is no such broker.
+    #[boxed]
     pub async fn leaderships(&self, broker_id: u32) -> Result<Leaderships, Error> {
         let request = v1::CountLeadershipsRequest { broker_id };
         let answer = self.call(Route::Any(Repeat::Safe), &request).await?;

@@ -1,7 +1,6 @@
 //! Metadata, and the partitions without a leader.
 
-use futures::future::BoxFuture;
-use highwater_proto::v1;
+use highwater_proto::{boxed, v1};
 
 use crate::Admin;
 use crate::Error;
@@ -31,29 +30,28 @@ impl Admin {
     }
 
     /// Asks the brokers of this cluster only.
-    fn ask_for_metadata(
+    #[boxed]
+    async fn ask_for_metadata(
         &self,
         request: v1::GetMetadataRequest,
-    ) -> BoxFuture<'_, Result<v1::ClusterMetadata, Error>> {
-        Box::pin(async move {
-            let asked = self.cluster.ask(Repeat::Safe, |line| {
-                // A linearizable request gets a short timeout: this broker may be cut off from the
-                // controller while another is not.
-                let request = if request.linearizable {
-                    self.cluster.short_request(request.clone())
-                } else {
-                    self.cluster.request(request.clone())
-                };
-                async move {
-                    let answer = rpc::send(line.clone(), request).await?;
-                    if let Some(metadata) = &answer.get_ref().metadata {
-                        self.cluster.check_answer(&line, metadata)?;
-                    }
-                    Ok(answer)
+    ) -> Result<v1::ClusterMetadata, Error> {
+        let asked = self.cluster.ask(Repeat::Safe, |line| {
+            // A linearizable request gets a short timeout: this broker may be cut off from the
+            // controller while another is not.
+            let request = if request.linearizable {
+                self.cluster.short_request(request.clone())
+            } else {
+                self.cluster.request(request.clone())
+            };
+            async move {
+                let answer = rpc::send(line.clone(), request).await?;
+                if let Some(metadata) = &answer.get_ref().metadata {
+                    self.cluster.check_answer(&line, metadata)?;
                 }
-            });
-            Ok(asked.await?.metadata.unwrap_or_default())
-        })
+                Ok(answer)
+            }
+        });
+        Ok(asked.await?.metadata.unwrap_or_default())
     }
 
     /// One broker's local metadata.

@@ -1,7 +1,6 @@
 //! Descriptions of consumer groups, and their offsets.
 
-use futures::future::BoxFuture;
-use highwater_proto::{ApiError, v1};
+use highwater_proto::{ApiError, boxed, v1};
 
 use crate::Admin;
 use crate::Error;
@@ -10,45 +9,40 @@ use crate::rpc::{self, Route};
 
 impl Admin {
     /// What [`Admin::groups`] is made from.
-    pub(crate) fn list_groups(&self) -> BoxFuture<'_, Result<Vec<v1::ListedGroup>, Error>> {
-        Box::pin(async move {
-            let listed = self.cluster.ask_all_coordinators(|line| async move {
-                let request = self.cluster.request(v1::ListGroupsRequest {});
-                let answer = rpc::send(line, request).await?;
-                Ok(answer.map(|answer| (answer.groups, answer.elsewhere)))
-            });
-            let mut groups = listed.await?;
-            groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-            groups.dedup_by(|a, b| a.group_id == b.group_id);
-            Ok(groups)
-        })
+    #[boxed]
+    pub(crate) async fn list_groups(&self) -> Result<Vec<v1::ListedGroup>, Error> {
+        let listed = self.cluster.ask_all_coordinators(|line| async move {
+            let request = self.cluster.request(v1::ListGroupsRequest {});
+            let answer = rpc::send(line, request).await?;
+            Ok(answer.map(|answer| (answer.groups, answer.elsewhere)))
+        });
+        let mut groups = listed.await?;
+        groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        groups.dedup_by(|a, b| a.group_id == b.group_id);
+        Ok(groups)
     }
 
     /// What [`Admin::group`] is made from.
-    pub(crate) fn describe_group<'a>(
-        &'a self,
-        group: &'a str,
-    ) -> BoxFuture<'a, Result<v1::DescribedGroup, Error>> {
-        Box::pin(async move {
-            let request = v1::DescribeGroupsRequest {
-                group_ids: vec![group.to_owned()],
-            };
-            let cluster = &self.cluster;
-            let time = cluster.settings.request_timeout;
-            cluster
-                .ask_coordinator(group, Repeat::Safe, time, |channel| {
-                    let request = cluster.request(request.clone());
-                    async move {
-                        let answer = rpc::send(channel, request).await?.into_inner();
-                        let described = answer.groups.into_iter().next().unwrap_or_default();
-                        match described.error {
-                            Some(error) => Err(ApiError::from(error)),
-                            None => Ok(described),
-                        }
+    #[boxed]
+    pub(crate) async fn describe_group(&self, group: &str) -> Result<v1::DescribedGroup, Error> {
+        let request = v1::DescribeGroupsRequest {
+            group_ids: vec![group.to_owned()],
+        };
+        let cluster = &self.cluster;
+        let time = cluster.settings.request_timeout;
+        cluster
+            .ask_coordinator(group, Repeat::Safe, time, |channel| {
+                let request = cluster.request(request.clone());
+                async move {
+                    let answer = rpc::send(channel, request).await?.into_inner();
+                    let described = answer.groups.into_iter().next().unwrap_or_default();
+                    match described.error {
+                        Some(error) => Err(ApiError::from(error)),
+                        None => Ok(described),
                     }
-                })
-                .await
-        })
+                }
+            })
+            .await
     }
 
     /// All offsets of a group, by partition.
