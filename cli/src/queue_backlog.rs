@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_client::{Admin, Error, QueueDescription, Reason};
+use highwater_proto::CollectTree as _;
 
 use highwater_commands::context::CommandContext;
 use highwater_commands::explain::explain;
@@ -47,7 +48,7 @@ impl QueueBacklog {
         Ok(Self {
             admin,
             group: group.to_owned(),
-            ends: ends.collect(),
+            ends: ends.collect_tree(),
             has_told: false,
             given_up: BTreeMap::new(),
         })
@@ -119,7 +120,11 @@ impl QueueBacklog {
             // The next look becomes the first, or reports the error.
             Err(_) => return,
         };
-        self.given_up = self.ends.keys().map(|at| (at.clone(), (0, 0))).collect();
+        self.given_up = self
+            .ends
+            .keys()
+            .map(|at| (at.clone(), (0, 0)))
+            .collect_tree();
         for queue in queues.iter().filter(|it| !matches!(it.state, Ok(None))) {
             self.given_up
                 .remove(&(queue.topic.clone(), queue.partition));

@@ -5,7 +5,7 @@ use std::future::Future;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use highwater_proto::{ApiError, BrokerId, Reason, v1};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _, Reason, v1};
 use tonic::Code;
 
 use crate::Error;
@@ -221,7 +221,10 @@ impl Cluster {
         F: Future<Output = Result<Listed<T>, tonic::Status>> + Send,
     {
         let (mut items, mut missing) = self.ask(Repeat::Safe, &call).await?;
-        let brokers: BTreeSet<u32> = missing.iter().filter_map(|share| share.broker_id).collect();
+        let brokers: BTreeSet<u32> = missing
+            .iter()
+            .filter_map(|share| share.broker_id)
+            .collect_tree();
         for broker in brokers {
             let metadata = self.refresh(&[]).await?;
             let Some(address) = metadata.address(BrokerId(broker)) else {

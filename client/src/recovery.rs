@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_proto::election::{Election, Outlook, Standing};
-use highwater_proto::{TopicPartition, v1};
+use highwater_proto::{CollectTree as _, TopicPartition, v1};
 
 use self::candidates::{Candidate, Kind, best, candidates, end, is_lossless, well};
 use crate::TransactionOwner;
@@ -193,14 +193,14 @@ pub(crate) fn elections(
     let partitions = leaderless(answers).into_iter();
     partitions
         .map(|(key, known)| (key, election(&known)))
-        .collect()
+        .collect_tree()
 }
 
 /// The partitions that need recovery. A partition is left out if a majority of its replicas can
 /// still elect a leader, or if a broker with one of its replicas knows a leader. The replicas
 /// with the ids in `chosen` are kept whatever the others hold.
 pub(crate) fn plan(answers: &[Answer], chosen: &[u64]) -> Vec<OfflinePartition> {
-    let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect();
+    let answered: BTreeSet<u32> = answers.iter().map(|(broker, _)| *broker).collect_tree();
     let lost = leaderless(answers).into_iter().filter_map(|(key, known)| {
         let mut lost = of_partition(&key, &known, chosen)?;
         lost.silent
@@ -230,13 +230,13 @@ fn leaderless(answers: &[Answer]) -> BTreeMap<TopicPartition, Vec<Report<'_>>> {
     partitions.retain(|_, known| {
         // A failed replica knows no leader, and its broker may receive no metadata any more.
         let failed = known.iter().filter(|(_, at)| has_failed(at));
-        let failed = BTreeSet::from_iter(failed.map(|(broker, _)| *broker));
+        let failed: BTreeSet<_> = failed.map(|(broker, _)| *broker).collect_tree();
         let newest = known.iter().map(|(_, at)| at.epoch).max();
         known.retain(|(_, at)| Some(at.epoch) == newest);
         let placed = known.iter().flat_map(|(_, at)| &at.replica_broker_ids);
         let states = known.iter().filter_map(|(_, at)| at.replica.as_ref());
         let voters = states.flat_map(|state| &state.voter_broker_ids);
-        let placed: BTreeSet<_> = placed.chain(voters).collect();
+        let placed: BTreeSet<_> = placed.chain(voters).collect_tree();
         let mut holders = answers.iter().filter(|(broker, _)| placed.contains(broker));
         holders
             .all(|(broker, _)| failed.contains(broker) || known.iter().any(|(by, _)| by == broker))
@@ -316,7 +316,7 @@ fn of_partition(
     lost.retain(|at| well(&all).chain(&best).all(|it| it.broker != *at));
     // A new replica that does not answer may hold more than any other, with or without a vote.
     let unheard = known.iter().flat_map(|(_, at)| &at.silent);
-    let mut new = BTreeSet::from_iter(unheard.map(|it| it.broker_id));
+    let mut new: BTreeSet<_> = unheard.map(|it| it.broker_id).collect_tree();
     new.retain(|at| known.iter().all(|(by, _)| by != at));
     new.extend(lack.missing.keys());
     new.retain(|at| !replicas.contains(at) && best.is_none_or(|best| best.broker != *at));

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
+use crate::CollectTree as _;
 use crate::{Reason, v1};
 
 /// The domain of every `google.rpc.ErrorInfo` of ours.
@@ -161,7 +162,7 @@ impl ApiError {
                     ),
                 };
                 let mut error = Self::new(reason, status.message());
-                error.metadata = info.metadata.clone().into_iter().collect();
+                error.metadata = info.metadata.clone().into_iter().collect_tree();
                 error.newer = newer;
                 error
             }
@@ -287,7 +288,7 @@ impl From<v1::Error> for ApiError {
         Self {
             reason,
             message: error.message,
-            metadata: error.metadata.into_iter().collect(),
+            metadata: error.metadata.into_iter().collect_tree(),
             retry_after: error.retry_after_ms.map(Duration::from_millis),
             newer,
             is_plain: false,

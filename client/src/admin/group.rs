@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::description::BrokerDescription;
-use highwater_proto::{Offset, boxed, v1};
+use highwater_proto::{CollectTree as _, Offset, boxed, v1};
 
 use super::Admin;
 use crate::groups::of_partition;
@@ -233,7 +233,11 @@ impl Admin {
         let answer = self.call(route, &v1::ListGroupsRequest {}).await?;
         Ok(CoordinatedGroups {
             groups: answer.groups.into_iter().map(Into::into).collect(),
-            other_coordinators: answer.elsewhere.iter().map(|one| one.coordinator).collect(),
+            other_coordinators: answer
+                .elsewhere
+                .iter()
+                .map(|one| one.coordinator)
+                .collect_tree(),
         })
     }
 
@@ -257,7 +261,9 @@ impl Admin {
         group: &str,
     ) -> Result<BTreeMap<GroupPartition, Offset>, Error> {
         let offsets = self.commits(group).await?.offsets.into_iter();
-        Ok(offsets.map(|(at, commit)| (at, commit.offset)).collect())
+        Ok(offsets
+            .map(|(at, commit)| (at, commit.offset))
+            .collect_tree())
     }
 
     /// As [`Admin::committed_offsets`], with the metadata and time of each commit.
@@ -349,7 +355,7 @@ impl From<v1::GroupMember> for MemberDescription {
         let timed = member.paused_for.into_iter();
         let timed =
             timed.filter_map(|one| Some((place(one.partition?), Some(time(one.told_ms_ago)))));
-        let mut paused: BTreeMap<_, _> = untimed.collect();
+        let mut paused: BTreeMap<_, _> = untimed.collect_tree();
         paused.extend(timed);
         let subscription = member.subscription.unwrap_or_default();
         Self {
@@ -363,7 +369,7 @@ impl From<v1::GroupMember> for MemberDescription {
             paused,
             state,
             epoch: member.member_epoch,
-            topics: subscription.topics.into_iter().collect(),
+            topics: subscription.topics.into_iter().collect_tree(),
             topic_regex: non_empty(subscription.topic_regex),
             id_is_shared: member.id_is_shared,
             session_timeout: time(member.session_timeout_ms.into()),
@@ -413,5 +419,5 @@ fn places(topics: Vec<v1::TopicPartitions>) -> BTreeSet<GroupPartition> {
             partition,
         })
     });
-    places.collect()
+    places.collect_tree()
 }

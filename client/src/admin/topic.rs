@@ -6,7 +6,7 @@ use futures::future::join_all;
 use highwater_proto::description::{
     BrokerDescription, PartitionDescription, ReplicaState, TopicDescription,
 };
-use highwater_proto::{BrokerId, TopicId, boxed, v1};
+use highwater_proto::{BrokerId, CollectTree as _, TopicId, boxed, v1};
 
 use super::{Admin, decode, prevailing_view};
 use crate::Error;
@@ -105,7 +105,7 @@ impl Admin {
             partition.leader.filter(|_| leads)
         };
         let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
-        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader).collect();
+        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader).collect_tree();
         let down = metadata.down.clone();
         // The metadata is not held while waiting: each update meanwhile would copy all topics.
         let asked = leaders.into_iter().map(move |leader| {

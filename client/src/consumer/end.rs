@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use highwater_proto::{Offset, TopicPartition};
+use highwater_proto::{CollectTree as _, Offset, TopicPartition};
 
 use super::{Consumer, Received};
 use crate::{ConsumedRecord, Error, StartOffset, offsets};
@@ -65,7 +65,7 @@ impl Consumer {
             let position = self.position(&of.topic, of.partition)?;
             Some((of, end.0.saturating_sub(position.0)))
         });
-        Ok(lags.collect())
+        Ok(lags.collect_tree())
     }
 
     /// Whether every record that the partitions hold at the moment was received. `false` while a

@@ -24,7 +24,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use futures::{FutureExt, Stream};
-use highwater_proto::Offset;
+use highwater_proto::{CollectTree as _, Offset};
 use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use tokio_util::task::AbortOnDropHandle;
@@ -269,7 +269,7 @@ impl GroupConsumer {
         &mut self,
         offsets: impl IntoIterator<Item = (GroupPartition, Offset)>,
     ) -> Result<(), Error> {
-        let offsets: BTreeMap<_, _> = offsets.into_iter().collect();
+        let offsets: BTreeMap<_, _> = offsets.into_iter().collect_tree();
         if let Err(error) = self.settle().await {
             tracing::debug!(%error, "an earlier commit failed");
         }
@@ -291,7 +291,7 @@ impl GroupConsumer {
         self.owned
             .values()
             .map(|progress| GroupPartition::from(&progress.owned))
-            .collect()
+            .collect_tree()
     }
 
     /// The offset of the next record to receive; see [`Consumer::position`].

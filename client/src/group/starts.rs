@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_proto::{ApiError, Offset, Reason, TopicId, v1};
+use highwater_proto::{ApiError, CollectTree as _, Offset, Reason, TopicId, v1};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::beginning::{self, Partitions};
@@ -127,7 +127,8 @@ impl Starts {
     /// Finds out how many partitions each topic had when the group began with it, unless this
     /// member knows already.
     async fn learn_beginnings(&mut self, taken: &[Owned]) -> Result<(), Error> {
-        let mut unknown: BTreeSet<TopicId> = taken.iter().map(|owned| owned.topic_id).collect();
+        let mut unknown: BTreeSet<TopicId> =
+            taken.iter().map(|owned| owned.topic_id).collect_tree();
         unknown.retain(|topic_id| !self.shared.at_first().contains_key(topic_id));
         if unknown.is_empty() {
             return Ok(());

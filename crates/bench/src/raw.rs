@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use highwater_client::{ApiError, Client};
+use highwater_proto::CollectTree as _;
 use highwater_proto::batch::{BatchBuilder, NewRecord};
 use highwater_proto::v1;
 use highwater_proto::v1::produce_service_client::ProduceServiceClient;
@@ -92,7 +93,7 @@ async fn leaders(client: &Client, topic: &str) -> Result<BTreeMap<String, Vec<u3
         .brokers
         .iter()
         .map(|broker| (broker.id, broker.address.clone()))
-        .collect();
+        .collect_tree();
     let mut leaders: BTreeMap<String, Vec<u32>> = BTreeMap::new();
     for partition in topology.topics.iter().flat_map(|topic| &topic.partitions) {
         let leader = partition.leader.and_then(|id| addresses.get(&id));

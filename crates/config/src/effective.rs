@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use highwater_proto::CollectTree as _;
 use serde_json::json;
 
 use super::Config;
@@ -27,7 +28,7 @@ impl Effective {
         let (table, defaults) = (keys::table_of(&config), keys::table_of(&Config::default()));
         let set =
             keys::all().filter(|key| keys::value(&table, *key) != keys::value(&defaults, *key));
-        let sources = set.map(|key| (key.name, Source::Program)).collect();
+        let sources = set.map(|key| (key.name, Source::Program)).collect_tree();
         Self { config, sources }
     }
 

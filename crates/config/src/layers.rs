@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use highwater_proto::CollectTree as _;
 use toml::de::{DeTable, DeValue};
 use toml::{Spanned, Table, Value};
 
@@ -317,7 +318,7 @@ impl Loading {
             .problems
             .iter()
             .filter_map(|problem| Some(problem.key()?.to_owned()))
-            .collect();
+            .collect_tree();
         let config: Config = self
             .table
             .try_into()

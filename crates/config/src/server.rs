@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use highwater_proto::CollectTree as _;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
@@ -379,7 +380,7 @@ impl LogConfig {
         let level = self.read_level().directives;
         let crates: BTreeSet<_> = (MODULES.iter())
             .filter_map(|(_, target)| target.split("::").next())
-            .collect();
+            .collect_tree();
         let of_all = (crates.iter()).flat_map(|target| renamed("highwater_broker", target, &level));
         let of_one = MODULES.iter().flat_map(|(module, target)| {
             renamed(&format!("highwater_broker::{module}"), target, &level)

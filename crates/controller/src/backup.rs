@@ -12,7 +12,7 @@ use std::ops::Range;
 pub use command::{BackupCommand, RestoreCluster, RestoreTopic};
 pub(crate) use event::{BackupEvent, Succession};
 use highwater_consensus::GroupId;
-use highwater_proto::{PartitionIndex, TopicId};
+use highwater_proto::{CollectTree as _, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 /// So many of the newest points are all kept. Of the older ones, one in so many is.
@@ -242,7 +242,7 @@ impl Backup {
     fn in_use(&self) -> BTreeSet<u64> {
         let held = self.hold.iter().flat_map(|hold| &hold.points).copied();
         held.chain(self.restores.values().map(|restore| restore.point))
-            .collect()
+            .collect_tree()
     }
 
     /// The numbers of the newest exact point and of the newest restorable one.
@@ -320,7 +320,7 @@ impl Backup {
     /// Begins a hold, or widens the one that there is. It keeps the newest points.
     pub fn hold(&mut self, cause: HoldCause) {
         let newest = self.kept.last().into_iter().chain(self.newest_exact());
-        let mut points = BTreeSet::from_iter(newest.map(|it| it.id.number));
+        let mut points: BTreeSet<_> = newest.map(|it| it.id.number).collect_tree();
         let before = self.hold.take();
         points.extend(before.iter().flat_map(|hold| &hold.points));
         self.hold = Some(Hold {

@@ -17,7 +17,7 @@ pub use balancer::Balancer;
 pub use disks::Disks;
 use disks::Usage;
 pub(crate) use disks::{Fit, Room};
-use highwater_proto::{BrokerId, KAFKA_LISTENER_PREFIX, PartitionIndex};
+use highwater_proto::{BrokerId, CollectTree as _, KAFKA_LISTENER_PREFIX, PartitionIndex};
 use planner::{Load, Placed, Planner, count};
 
 use crate::command::{Command, MoveReplicas, PartitionMove};
@@ -123,7 +123,7 @@ impl ClusterImage {
         };
         let lacking = self.brokers().filter(|it| !has_one(it)).map(|it| it.id);
         match self.brokers().any(|it| has_one(it)) {
-            true => lacking.collect(),
+            true => lacking.collect_tree(),
             false => BTreeSet::new(),
         }
     }
@@ -132,7 +132,7 @@ impl ClusterImage {
     /// will be. It visits every partition.
     pub fn plan_balance(&self, absence: &Absence, disks: &Disks) -> BalancePlan {
         let active = self.brokers().filter(|it| it.state == BrokerState::Active);
-        let active = BTreeSet::from_iter(active.map(|broker| broker.id));
+        let active: BTreeSet<_> = active.map(|broker| broker.id).collect_tree();
         let mut planner = Planner {
             brokers: &active - &absence.all(),
             racks: self.racks(),

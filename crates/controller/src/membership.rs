@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_consensus::{FollowerStatus, MemberChange, Members, ReplicaId, ReplicaStatus};
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 use highwater_storage::RaftIndex;
 
 use crate::image::ClusterImage;
@@ -67,12 +67,15 @@ impl Membership {
             followers: &status.followers,
             commit: status.commit,
             registered: &Vec::from_iter(image.controller_replicas().map(|at| at.id)),
-            leaving: &image.drained().map(|at| at.controller_replica).collect(),
+            leaving: &image
+                .drained()
+                .map(|at| at.controller_replica)
+                .collect_tree(),
             lost: &lost,
             me: status.replica,
             wanted_voters,
             spread: &Spread {
-                brokers: brokers.collect(),
+                brokers: brokers.collect_tree(),
                 racks: image.racks(),
             },
         };
@@ -296,6 +299,6 @@ impl Quiet {
     fn lost(&self, now: Duration) -> BTreeSet<ReplicaId> {
         let is_lost = |since: &Duration| now.saturating_sub(*since) >= LOST_AFTER;
         let lost = self.since.iter().filter(|(_, since)| is_lost(since));
-        lost.map(|(id, _)| *id).collect()
+        lost.map(|(id, _)| *id).collect_tree()
     }
 }

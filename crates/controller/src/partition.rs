@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_consensus::{GroupId, ReplicaId};
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId};
 
 /// One replica of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -171,7 +171,7 @@ impl Partition {
     /// Whether a reassignment only replaces an unusable replica on the same broker.
     pub fn is_rebuilding(&self) -> bool {
         let brokers = |replicas: &[ReplicaAssignment]| -> BTreeSet<_> {
-            replicas.iter().map(|at| at.broker).collect()
+            replicas.iter().map(|at| at.broker).collect_tree()
         };
         let target = self
             .reassignment
@@ -221,7 +221,7 @@ impl Partition {
     pub fn running_without(&self, lost: &BTreeSet<BrokerId>) -> BTreeSet<ReplicaId> {
         let left = self.everybody().filter(|at| !lost.contains(&at.broker));
         let running = left.filter_map(|at| self.replica_on(at.broker));
-        running.map(|at| at.id).collect()
+        running.map(|at| at.id).collect_tree()
     }
 
     /// The replicas that it has or will have.

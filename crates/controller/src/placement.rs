@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 
 use super::balance::{Fit, Room};
 use super::image::{BrokerState, ClusterImage};
@@ -45,7 +45,9 @@ impl Placement {
         };
         let active = image.brokers().filter(|it| it.state == BrokerState::Active);
         Self {
-            places: active.map(|broker| (broker.id, place(broker))).collect(),
+            places: active
+                .map(|broker| (broker.id, place(broker)))
+                .collect_tree(),
             racks: image.racks(),
             room,
         }

@@ -29,7 +29,7 @@ mod progress;
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_consensus::{FollowerStatus, MemberChange, Members, ReplicaId, ReplicaStatus};
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 use highwater_storage::RaftIndex;
 
 pub use self::progress::Progress;
@@ -135,7 +135,11 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
     if role.is_changing {
         return Step::Wait;
     }
-    let target: BTreeSet<_> = moving.target.iter().map(|replica| replica.id).collect();
+    let target: BTreeSet<_> = moving
+        .target
+        .iter()
+        .map(|replica| replica.id)
+        .collect_tree();
     if role.are(&target) {
         return if all_know(role.members_since, role.followers, &partition.lost) {
             Step::Report
@@ -149,7 +153,7 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
             .replicas
             .iter()
             .map(|replica| replica.id)
-            .collect();
+            .collect_tree();
         return match members.learners.first().copied() {
             Some(learner) => Step::Change(vec![MemberChange::Remove(learner)]),
             None if role.are(&before) => Step::Report,
@@ -182,7 +186,7 @@ fn decide(role: &ReassignmentView<'_>) -> Step {
 impl ReassignmentView<'_> {
     /// Whether the members are exactly these voters.
     fn are(&self, voters: &BTreeSet<ReplicaId>) -> bool {
-        let now: BTreeSet<_> = self.members.voters.iter().copied().collect();
+        let now: BTreeSet<_> = self.members.voters.iter().copied().collect_tree();
         now == *voters && self.members.learners.is_empty() && self.members.outgoing.is_empty()
     }
 

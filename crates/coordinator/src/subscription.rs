@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_access::Scope;
-use highwater_proto::{TopicId, whole_name_pattern};
+use highwater_proto::{CollectTree as _, TopicId, whole_name_pattern};
 use regex::{Regex, RegexBuilder};
 
 use super::catalog::Catalog;
@@ -75,7 +75,7 @@ impl<'a> Resolver<'a> {
             .names
             .iter()
             .filter_map(|name| self.catalog.id_of(name));
-        let mut topics: BTreeSet<_> = named.collect();
+        let mut topics: BTreeSet<_> = named.collect_tree();
         if let Some(pattern) = &subscription.regex {
             let catalog = self.catalog;
             let matching = self.matches.entry(pattern.clone()).or_insert_with(|| {
@@ -83,7 +83,7 @@ impl<'a> Resolver<'a> {
                     return BTreeSet::new();
                 };
                 let names = catalog.names().filter(|(name, _)| regex.is_match(name));
-                names.map(|(_, id)| id).collect()
+                names.map(|(_, id)| id).collect_tree()
             });
             let is_readable = |id: &TopicId| {
                 let named = subscription.readable.as_ref().zip(catalog.topic(*id));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_net::metrics::Metrics;
 use highwater_operations::{AddPartitions, AlterTopic, DeleteTopic, NewTopic, Ownership, Topics};
+use highwater_proto::CollectTree as _;
 use highwater_proto::v1;
 use highwater_proto::wire::Wire;
 use highwater_storage::Offset;
@@ -33,7 +34,7 @@ impl Admin {
             partitions: (request.partitions > 0).then_some(request.partitions),
             replication_factor: (request.replication_factor > 0)
                 .then_some(request.replication_factor),
-            configs: request.configs.into_iter().collect(),
+            configs: request.configs.into_iter().collect_tree(),
             assignments: Vec::new(),
             validate_only: request.validate_only,
         };
@@ -71,7 +72,7 @@ impl Admin {
         let change = AlterTopic {
             name: request.name,
             topic_id: optional_topic_id(&request.topic_id)?,
-            set: request.set.into_iter().collect(),
+            set: request.set.into_iter().collect_tree(),
             unset: request.unset,
             validate_only: request.validate_only,
         };

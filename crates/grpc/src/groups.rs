@@ -8,7 +8,7 @@ use highwater_net::metrics::Metrics;
 use highwater_operations::{
     self as ops, Asker, Dialect, Heartbeat, OffsetToCommit, Stability, Subscription, within,
 };
-use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition, v1};
+use highwater_proto::{ApiError, CollectTree as _, PartitionIndex, Reason, TopicIdPartition, v1};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
@@ -64,7 +64,7 @@ fn task_report(request: &v1::HeartbeatRequest) -> ops::TaskReport {
         .iter()
         .flat_map(|wanted| &wanted.stages)
         .map(|stage| {
-            let names = stage.topics.iter().cloned().collect();
+            let names = stage.topics.iter().cloned().collect_tree();
             (
                 stage.name.clone(),
                 ops::Stage::new(names, stage.format, stage.keeps_state),
@@ -83,7 +83,7 @@ fn subscription(wanted: &v1::Subscription) -> Subscription {
     let regex = &wanted.topic_regex;
     Subscription {
         readable: None,
-        names: wanted.topics.iter().cloned().collect(),
+        names: wanted.topics.iter().cloned().collect_tree(),
         regex: (!regex.is_empty()).then(|| regex.clone()),
     }
 }

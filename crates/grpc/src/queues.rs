@@ -6,6 +6,7 @@ use highwater_net::AnswerCharges;
 use highwater_operations::{
     ConfigEdit, ConfigEdits, DescribedQueue, Operations, Resolution, ShareDialect, ShareHeartbeat,
 };
+use highwater_proto::CollectTree as _;
 use highwater_proto::queue::Start;
 use highwater_proto::v1;
 use highwater_topic::config_keys::{self, Overrides, Setting};
@@ -66,7 +67,7 @@ impl Queues {
             epoch: request.member_epoch,
             client_id: &request.client_id,
             rack: "",
-            topics: (!topics.is_empty()).then(|| topics.into_iter().collect()),
+            topics: (!topics.is_empty()).then(|| topics.into_iter().collect_tree()),
             dialect: ShareDialect::Native,
         };
         let groups = &self.operations.groups;

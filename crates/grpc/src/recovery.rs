@@ -8,7 +8,7 @@ use highwater_operations::{
     RemainingReplica,
 };
 use highwater_proto::transaction::Outcome;
-use highwater_proto::{BrokerId, PartitionIndex, v1};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, v1};
 use tonic::{Request, Response, Status};
 
 use super::decode::{caller, partition};
@@ -47,7 +47,11 @@ impl Recovery {
             partition: PartitionIndex(named.partition),
             epoch: request.epoch,
             survivor: ReplicaId(request.replica_id),
-            lost: request.lost_broker_ids.into_iter().map(BrokerId).collect(),
+            lost: request
+                .lost_broker_ids
+                .into_iter()
+                .map(BrokerId)
+                .collect_tree(),
             log_end_offset: request.log_end_offset,
             is_lossy: !request.is_lossless,
             traces: BTreeMap::new(),

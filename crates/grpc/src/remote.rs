@@ -2,7 +2,7 @@
 
 use highwater_operations::{self as ops, Position};
 use highwater_proto::wire::Wire;
-use highwater_proto::{ApiError, Reason, v1};
+use highwater_proto::{ApiError, CollectTree as _, Reason, v1};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -72,7 +72,7 @@ impl Remote {
             topic: given(asked.topic),
             point: given(asked.point),
             new_name: given(asked.new_name),
-            configs: asked.configs.into_iter().collect(),
+            configs: asked.configs.into_iter().collect_tree(),
             max_replicas: given(asked.max_replicas),
             is_trial: asked.trial,
             after_point: asked.after_point,

@@ -2,7 +2,7 @@
 
 use highwater_operations as ops;
 use highwater_proto::wire::Wire;
-use highwater_proto::{BrokerId, v1};
+use highwater_proto::{BrokerId, CollectTree as _, v1};
 use tonic::{Request, Response, Status};
 
 use super::decode::caller;
@@ -27,7 +27,7 @@ impl Upkeep {
     ) -> Result<Response<v1::CheckStopResponse>, Status> {
         let caller = caller(&request)?;
         let brokers = request.into_inner().broker_ids.into_iter().map(BrokerId);
-        let check = self.0.check_stop(&caller, &brokers.collect()).await?;
+        let check = self.0.check_stop(&caller, &brokers.collect_tree()).await?;
         Ok(Response::new(v1::CheckStopResponse {
             may_stop: check.obstacles.is_empty(),
             obstacles: check.obstacles,
@@ -81,7 +81,7 @@ impl Upkeep {
         request: Request<v1::AlterClusterConfigRequest>,
     ) -> Result<Response<v1::AlterClusterConfigResponse>, Status> {
         let (caller, asked) = (caller(&request)?, request.into_inner());
-        let set = asked.set.into_iter().collect();
+        let set = asked.set.into_iter().collect_tree();
         let altering = self
             .0
             .alter_config(&caller, set, asked.unset, asked.validate_only);

@@ -10,6 +10,7 @@ use highwater_kafka::messages::{
 };
 use highwater_operations::classic::{Join, Joined, MemberId, Profile, Protocol, SyncGroup};
 use highwater_operations::{Groups, client_host};
+use highwater_proto::CollectTree as _;
 use tracing::debug;
 
 use super::call::Call;
@@ -117,7 +118,7 @@ pub(super) async fn sync(
         generation: request.generation_id,
         protocol_type: request.protocol_type,
         protocol: request.protocol_name,
-        assignments: assignments.collect(),
+        assignments: assignments.collect_tree(),
     };
     match groups.sync(&call.caller, &request.group_id, sync).await {
         Ok(assigned) => SyncGroupResponse {

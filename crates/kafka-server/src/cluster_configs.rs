@@ -4,7 +4,7 @@
 
 use highwater_config::live_key;
 use highwater_operations::{Cluster, ConfigEdit, ConfigEdits};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, CollectTree as _, Reason};
 use highwater_topic::config_keys::Overrides;
 
 use super::call::Call;
@@ -64,7 +64,7 @@ pub(super) fn values(cluster: &Cluster) -> Overrides {
         )
     };
     let image = cluster.partitions.cluster.image();
-    image.cluster_config().iter().map(as_kafkas).collect()
+    image.cluster_config().iter().map(as_kafkas).collect_tree()
 }
 
 /// Applies all edits or none. As in Kafka, any name may be unset.

@@ -7,7 +7,7 @@ use highwater_kafka::messages::{
     ConsumerGroupHeartbeatResponse,
 };
 use highwater_operations::{Dialect, Groups, Heartbeat, Omitted, Subscription, is_about_regex};
-use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition};
+use highwater_proto::{ApiError, CollectTree as _, Reason, TopicId, TopicIdPartition};
 
 use super::call::Call;
 use super::{ids, members};
@@ -60,7 +60,7 @@ async fn answer(
             .subscribed_topic_names
             .into_iter()
             .flatten()
-            .collect(),
+            .collect_tree(),
         regex: request
             .subscribed_topic_regex
             .filter(|regex| !regex.is_empty()),

@@ -19,7 +19,7 @@ use highwater_operations::classic::Phase;
 use highwater_operations::{
     ClassicBytes, GroupKind, GroupState, GroupSummary, GroupView, Groups, MemberState, MemberView,
 };
-use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, CollectTree as _, Reason, TopicIdPartition};
 
 use super::call::Call;
 use super::consumer_groups::by_topic;
@@ -288,7 +288,7 @@ fn epoch(epoch: u64) -> i32 {
 fn check_topics(groups: &Groups, call: &Call, group: &GroupView) -> Result<(), ApiError> {
     let members = group.members.iter();
     let partitions = members.flat_map(|member| member.assigned.iter().chain(&member.target));
-    let topics = BTreeSet::from_iter(partitions.map(|partition| partition.topic));
+    let topics: BTreeSet<_> = partitions.map(|partition| partition.topic).collect_tree();
     let names = topics.into_iter().map(|topic| groups.topic_name(topic));
     let mut existing = names.filter(|name| !name.is_empty());
     let checked = existing.try_for_each(|name| {

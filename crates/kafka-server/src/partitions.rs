@@ -12,6 +12,7 @@ use highwater_kafka::messages::{
 };
 use highwater_net::access::Resource;
 use highwater_operations::{Cluster, Topics};
+use highwater_proto::CollectTree as _;
 use uuid::Uuid;
 
 use super::call::Call;
@@ -29,7 +30,11 @@ pub(super) async fn describe(
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
     topics.catch_up().await;
-    let mut names: BTreeSet<_> = request.topics.into_iter().map(|topic| topic.name).collect();
+    let mut names: BTreeSet<_> = request
+        .topics
+        .into_iter()
+        .map(|topic| topic.name)
+        .collect_tree();
     if names.is_empty() {
         names.extend(
             offsets_topic::all_topics(cluster, call)

@@ -18,6 +18,7 @@ use highwater_controller::{
 };
 use highwater_coordinator::{self as coordinator, CoordinatorMachine};
 use highwater_partition::{self as partition, PartitionMachine};
+use highwater_proto::CollectTree as _;
 use highwater_storage::{
     AppliedState, Frame, FrameKind, LogId, Offset, RaftIndex, RecoveredLog, Repair,
 };
@@ -83,7 +84,7 @@ impl Amendments {
                 .into_iter()
                 .flatten()
                 .filter(must_fence)
-                .collect(),
+                .collect_tree(),
         }
     }
 }
@@ -116,7 +117,7 @@ pub fn accept_loss(
         .filter(|it| !is_shortened(&plan, it.log.id()));
     states.extend(early.filter_map(|found| Some((found.log.id(), fence(found)?))));
     plan.advance(states)?;
-    let repaired = BTreeSet::from_iter(plan.findings().iter().map(|it| it.log));
+    let repaired: BTreeSet<_> = plan.findings().iter().map(|it| it.log).collect_tree();
     let mut needs_recovery = false;
     plan.execute_with(applied_offset, |logs| {
         for found in logs {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::SystemTime;
 
+use highwater_proto::CollectTree as _;
+
 use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
 use crate::topic::{Route, has_records};
@@ -148,7 +150,11 @@ pub(crate) async fn apply_chosen(
     let copy = &*target.name;
     let present = cluster.configs(copy).await?;
     let is_empty = begins && !has_records(cluster, target).await?;
-    let mut chosen = BTreeMap::from_iter(options.configs.iter().map(|(k, v)| (&**k, &**v)));
+    let mut chosen: BTreeMap<_, _> = options
+        .configs
+        .iter()
+        .map(|(k, v)| (&**k, &**v))
+        .collect_tree();
     if is_empty && let policy @ Some(_) = options.configs.get(CLEANUP_POLICY) {
         for name in unused_limits(&context.source.configs(&source.name).await?, policy) {
             chosen.entry(name).or_insert(NO_LIMIT);
@@ -257,7 +263,7 @@ pub(crate) async fn followed_configs(
     });
     Ok(followed
         .map(|(name, config)| (name, config.value))
-        .collect())
+        .collect_tree())
 }
 
 /// Tells the user where an existing copy keeps less than its source. Someone may have set it so.

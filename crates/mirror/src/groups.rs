@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use highwater_proto::TopicPartition;
+use highwater_proto::{CollectTree as _, TopicPartition};
 use highwater_streams_plan::progress::Metadata;
 
 use self::looks::Looks;
@@ -75,7 +75,7 @@ impl GroupCopies {
             Groups::Named(ids) => Ok(ids.clone()),
         };
         let ids = match context.retry.run(list).await {
-            Ok(ids) => BTreeSet::from_iter(ids),
+            Ok(ids) => ids.collect_tree::<BTreeSet<_>>(),
             Err(error) => return context.fail("the consumer groups".into(), error),
         };
         self.groups.borrow_mut().retain(|id, _| ids.contains(id));

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_client::access::{RuleFilter, User};
 use highwater_client::{Admin, Client, ConfigChanges, RawClient, StartOffset};
-use highwater_proto::{Offset, ProducerEpoch, ProducerId, Reason, v1};
+use highwater_proto::{CollectTree as _, Offset, ProducerEpoch, ProducerId, Reason, v1};
 
 use crate::{
     Access, Bounds, Cluster, Commit, Commits, Config, Error, ErrorKind, Fetched, NewTopic,
@@ -51,8 +51,10 @@ impl HighwaterCluster {
         let rules = self.admin.rules(&RuleFilter::default()).await?;
         let quotas = self.admin.quotas(None).await?.into_iter();
         Ok(Access {
-            rules: Some(rules.into_iter().collect()),
-            quotas: quotas.map(|quota| (quota.entity, quota.limits)).collect(),
+            rules: Some(rules.into_iter().collect_tree()),
+            quotas: quotas
+                .map(|quota| (quota.entity, quota.limits))
+                .collect_tree(),
             users,
             left_out: Vec::new(),
         })
@@ -74,7 +76,10 @@ impl HighwaterCluster {
                     .remedy("upgrade both clusters"),
             );
         }
-        Ok(users.into_iter().map(|it| (it.name.clone(), it)).collect())
+        Ok(users
+            .into_iter()
+            .map(|it| (it.name.clone(), it))
+            .collect_tree())
     }
 }
 
@@ -100,7 +105,7 @@ impl Cluster for HighwaterCluster {
             let (value, is_override) = (value.clone(), topic.overrides(name));
             (name.clone(), Config { value, is_override })
         });
-        Ok(configs.collect())
+        Ok(configs.collect_tree())
     }
 
     async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
@@ -198,7 +203,7 @@ impl Cluster for HighwaterCluster {
             let (offset, metadata) = (commit.offset.0, commit.metadata);
             (name, Commit { offset, metadata })
         });
-        Ok(commits.collect())
+        Ok(commits.collect_tree())
     }
 
     async fn commit(&self, group: &str, commits: &Commits) -> Result<()> {

@@ -11,6 +11,7 @@ use futures::future::LocalBoxFuture;
 use futures::lock::Mutex;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
+use highwater_proto::CollectTree as _;
 use tokio::time::{sleep, timeout};
 
 pub use self::trust::Trust;
@@ -100,7 +101,7 @@ impl<'a> Mirror<'a> {
         }
         let is_wanted = is_wanted.filter(|_| self.doubt().is_none());
         let copies = async {
-            let mut known = BTreeSet::from_iter(topics.iter().cloned());
+            let mut known: BTreeSet<_> = topics.iter().cloned().collect_tree();
             let copy = |name| self.copy_or_report(name);
             let mut copies = FuturesUnordered::from_iter(topics.iter().cloned().map(copy));
             let Some(is_wanted) = is_wanted else {
@@ -224,7 +225,12 @@ impl<'a> Mirror<'a> {
         loop {
             sleep(context.options.interval).await;
             // The copies of the other topics report a source that is away.
-            let all = BTreeSet::from_iter(context.source.topic_names().await.unwrap_or_default());
+            let all: BTreeSet<_> = context
+                .source
+                .topic_names()
+                .await
+                .unwrap_or_default()
+                .collect_tree();
             // A copy within one cluster, or in both directions, must not copy its own copies.
             let is_copy = |name: &str| {
                 let original = name.strip_prefix(&context.options.prefix);

@@ -9,7 +9,7 @@ use futures::future::join_all;
 use highwater_cluster::peer::{Peers, describe};
 use highwater_config::{AuthConfig, AuthMethod};
 use highwater_net::health::{Health, HealthState, finding};
-use highwater_proto::FindingReason;
+use highwater_proto::{CollectTree as _, FindingReason};
 
 use super::tasks;
 
@@ -30,7 +30,7 @@ pub(super) fn summary(auth: &AuthConfig) -> String {
 
 /// The settings by which the same client could be another user at another broker.
 pub(super) fn identity_settings(auth: &AuthConfig) -> Vec<String> {
-    let super_users = BTreeSet::from_iter(auth.super_users());
+    let super_users: BTreeSet<_> = auth.super_users().collect_tree();
     let (super_users, token) = (Vec::from_iter(super_users).join(";"), &auth.token);
     let mut settings = vec![("super_users", &super_users)];
     if auth.has(AuthMethod::Certificate) {

@@ -9,7 +9,7 @@ use highwater_config::Config;
 use highwater_consensus::{Members, ReplicaId};
 use highwater_controller::{ControllerLogs, is_controller_log};
 use highwater_net::health::{HealthFinding, HealthState, finding};
-use highwater_proto::{BrokerId, FindingReason};
+use highwater_proto::{BrokerId, CollectTree as _, FindingReason};
 use highwater_storage::fs::Fs;
 use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
 use rand::Rng as _;
@@ -113,7 +113,7 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
             .logs
             .into_iter()
             .map(|recovered| (recovered.log.id(), recovered))
-            .collect(),
+            .collect_tree(),
         findings,
         damaged,
         last_time,

@@ -23,7 +23,7 @@ use highwater_consensus::{GroupId, ReplicaId, ShardOperation, Shards};
 use highwater_controller::{CONTROLLER_GROUP, ClusterView};
 use highwater_machines::{GroupMachine, Hosted};
 use highwater_partition::PartitionRole;
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 use highwater_storage::Term;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -226,7 +226,7 @@ impl Kept {
             let since = known.map_or(now, |(_, since)| *since);
             (partition.group, (partition.term, since))
         };
-        self.since = misplaced.iter().map(kept_since).collect();
+        self.since = misplaced.iter().map(kept_since).collect_tree();
         let mut due = misplaced.to_vec();
         due.retain(|partition| now - self.since[&partition.group].1 >= KEPT_FOR);
         due.truncate((due.len() / 2).clamp(*AT_ONCE.start(), *AT_ONCE.end()));
@@ -279,7 +279,7 @@ impl Presence {
     fn lasting(&self, least: Duration, now: Instant) -> BTreeSet<BrokerId> {
         let has_lasted = |(_, since): &(&BrokerId, &Instant)| now - **since >= least;
         let lasting = self.since.iter().filter(has_lasted);
-        lasting.map(|(broker, _)| *broker).collect()
+        lasting.map(|(broker, _)| *broker).collect_tree()
     }
 }
 

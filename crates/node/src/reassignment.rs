@@ -23,7 +23,7 @@ use highwater_controller::reassignment::{Next, Progress, Step, may_remove_voters
 use highwater_controller::{ClusterView, Command, MembersReport, Partition};
 use highwater_machines::{GroupMachine, Hosted, HostedPartition};
 use highwater_partition as partition;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId};
 use highwater_storage::Term;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -304,8 +304,8 @@ impl Reassigner {
             topic_id: led.topic_id,
             partition: led.partition,
             epoch,
-            voters: status.members.voters.into_iter().collect(),
-            learners: status.members.learners.into_iter().collect(),
+            voters: status.members.voters.into_iter().collect_tree(),
+            learners: status.members.learners.into_iter().collect_tree(),
         };
         if let Err(error) = self.controller.ask(Command::ReportMembers(report)).await {
             debug!(group = led.group.0, %error, "cannot report a partition's members yet");

@@ -28,7 +28,7 @@ use highwater_net::health::{
     Health, HealthFinding, HealthState, Help, LogFinding, Trouble, finding,
 };
 use highwater_partition::PartitionRole;
-use highwater_proto::{BrokerId, FindingReason, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, FindingReason, PartitionIndex, TopicId};
 use highwater_storage::LogId;
 use tokio::time::Instant;
 use tracing::{debug, error, info, warn};
@@ -144,7 +144,7 @@ impl ReplicaRepair {
     fn check_directory(&self, patients: &[Patient<'_>], failed_logs: &mut BTreeSet<ReplicaId>) {
         let failed = patients.iter();
         let failed = failed.filter(|it| it.failure.failure_kind == FailureKind::LogFailed);
-        let known = std::mem::replace(failed_logs, failed.map(|it| it.replica).collect());
+        let known = std::mem::replace(failed_logs, failed.map(|it| it.replica).collect_tree());
         if !failed_logs.is_subset(&known) {
             self.shards.request_checkpoint();
         }
@@ -210,7 +210,7 @@ impl ReplicaRepair {
             return;
         }
         let damaged = self.health.store().health().damaged_logs;
-        let damaged: BTreeMap<_, _> = damaged.into_iter().collect();
+        let damaged: BTreeMap<_, _> = damaged.into_iter().collect_tree();
         for hosted in self.hosted.load().replicas() {
             let Some((_, partition)) = placed(image, hosted.topic.id, hosted.index) else {
                 continue;
@@ -236,7 +236,7 @@ impl ReplicaRepair {
     /// Sole replicas in which a reader found damage. They fail only with the next write.
     fn damaged_alone(&self, image: &ClusterImage) -> BTreeMap<LogId, HealthFinding> {
         let mut findings = BTreeMap::new();
-        let damaged: BTreeMap<_, _> = self.health.damaged_logs().into_iter().collect();
+        let damaged: BTreeMap<_, _> = self.health.damaged_logs().into_iter().collect_tree();
         if damaged.is_empty() {
             return findings;
         }

@@ -22,7 +22,7 @@ use highwater_net::audit::audited;
 use highwater_proto::description::{
     BackupStatus, LostRecords, Point, Release, RestoreProgress, VerifiedPoint,
 };
-use highwater_proto::{ApiError, Reason, boxed};
+use highwater_proto::{ApiError, CollectTree as _, Reason, boxed};
 use highwater_remote::Bucket;
 use tracing::warn;
 use uuid::Uuid;
@@ -238,7 +238,11 @@ impl Backups {
         }
         let is_live = |it: &&Lost| image.topic(it.partition.topic).is_some();
         let damage = Damage {
-            groups: lost.iter().filter(is_live).map(|it| it.group).collect(),
+            groups: lost
+                .iter()
+                .filter(is_live)
+                .map(|it| it.group)
+                .collect_tree(),
             ..backup::damage_of(backup, point.number, lost, reads)
         };
         if let Err(error) = self

@@ -23,7 +23,7 @@ use highwater_machines::{HostedPartition, PartitionName, unknown_topic};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
 use highwater_proto::description::{CopyProgress, OngoingMove, PlannedMove};
-use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, boxed};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _, PartitionIndex, Reason, boxed};
 pub use partition::Election;
 use tokio::time::Instant;
 use tracing::info;
@@ -345,7 +345,7 @@ async fn progress(here: &HostedPartition, partition: &Partition) -> Option<CopyP
     if !matches!(status.role, Role::Leader { .. }) {
         return None;
     }
-    let adding: BTreeSet<_> = partition.adding().map(|replica| replica.id).collect();
+    let adding: BTreeSet<_> = partition.adding().map(|replica| replica.id).collect_tree();
     let has = |id: &ReplicaId| {
         let mut followers = status.followers.iter();
         let found = followers.find(|follower| follower.replica == *id);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use highwater_client::{Admin, Error, GroupConsumer};
+use highwater_proto::CollectTree as _;
 
 use super::{Job, LOOK_INTERVAL};
 use highwater_commands::explain::explain;
@@ -39,7 +40,7 @@ impl<'a> Backlog<'a> {
                 .iter()
                 .filter(is_open)
                 .map(|at| (at.partition, at.held.end))
-                .collect(),
+                .collect_tree(),
             asked_at: Instant::now(),
         })
     }
@@ -77,7 +78,7 @@ async fn overtaken(
         .iter()
         .filter(|at| at.held.start > 0 && at.held.start == at.held.end)
         .map(|at| (at.partition, at.held.start))
-        .collect();
+        .collect_tree();
     let mut overtaken = BTreeSet::new();
     if emptied.is_empty() {
         return Ok(overtaken);

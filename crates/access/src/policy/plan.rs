@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use highwater_proto::CollectTree as _;
+
 use crate::rule_set::text_bytes;
 use crate::{
     Change, Delta, Error, Policy, Principal, Quota, QuotaChange, Rule, RuleFilter, UserAction,
@@ -67,7 +69,7 @@ impl Policy {
             return Err(too_large);
         }
         add.iter().try_for_each(Rule::check)?;
-        let mut added: BTreeSet<_> = add.iter().collect();
+        let mut added: BTreeSet<_> = add.iter().collect_tree();
         let mut removed = BTreeSet::new();
         for rule in remove.iter().flat_map(|filter| self.rules.select(filter)) {
             if !added.contains(rule) && removed.insert(rule) && removed.len() > MAX_CHANGED_RULES {

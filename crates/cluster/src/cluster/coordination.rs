@@ -8,7 +8,7 @@ use arc_swap::ArcSwap;
 use highwater_controller::{ClusterImage, ClusterView, Partition, Topic};
 use highwater_coordinator::transaction::Losses;
 use highwater_coordinator::{Catalog, CatalogTopic};
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{CollectTree as _, TopicIdPartition};
 use tokio::time::Instant;
 
 /// See the module's documentation.
@@ -72,7 +72,9 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
                 .replicas
                 .iter()
                 .filter_map(|replica| image.broker(replica.broker));
-            brokers.filter_map(|broker| broker.rack.clone()).collect()
+            brokers
+                .filter_map(|broker| broker.rack.clone())
+                .collect_tree()
         });
         let named = CatalogTopic {
             name: topic.name.clone(),
@@ -88,8 +90,8 @@ fn catalog_of(image: &ClusterImage) -> Catalog {
         (topic.id, logs.collect())
     });
     Catalog::new(image.version(), image.client_topics().map(topic))
-        .with_owners(owners.collect())
-        .with_logs(logs.collect())
+        .with_owners(owners.collect_tree())
+        .with_logs(logs.collect_tree())
         .with_coordinator_losses(coordinator_losses(image))
 }
 
@@ -110,7 +112,7 @@ fn losses_of(image: &ClusterImage) -> Losses {
             Some((TopicIdPartition { topic, index }, partition.last_loss?.0))
         })
     });
-    Losses::new(partitions.collect(), coordinator_losses(image))
+    Losses::new(partitions.collect_tree(), coordinator_losses(image))
 }
 
 fn coordinator_losses(image: &ClusterImage) -> Vec<u64> {

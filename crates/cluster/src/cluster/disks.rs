@@ -9,7 +9,7 @@ use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{Absence, BalancePlan, ClusterImage, ClusterView, Disks};
 use highwater_machines::{Hosted, HostedPartition};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, Reason, boxed};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _, Reason, boxed};
 use highwater_storage::{Offset, Store};
 use wire::disk_service_client::DiskServiceClient;
 
@@ -66,7 +66,7 @@ impl DiskSurvey {
             false => self.peers.peer_reads_bucket(*id),
         };
         let (ids, mut disks) = (image.brokers().map(|it| it.id), Disks::default());
-        disks.without_bucket = ids.filter(|id| !finds_bucket(id)).collect();
+        disks.without_bucket = ids.filter(|id| !finds_bucket(id)).collect_tree();
         blocking(move || {
             for (broker, disk) in answers {
                 let logs = disk.group_ids.into_iter().map(GroupId).zip(disk.log_bytes);

@@ -6,7 +6,7 @@ use highwater_controller::{Partition, ReplicaAssignment};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
 use highwater_proto::election::{Election, Outlook, PATIENCE, Standing};
-use highwater_proto::{PartitionIndex, TopicId};
+use highwater_proto::{CollectTree as _, PartitionIndex, TopicId};
 
 use super::leaders::Leaders;
 use super::partitions::Partitions;
@@ -113,8 +113,13 @@ fn election(
     let election = Election {
         replicas: replicas.clone().map(|at| at.broker.0).collect(),
         voters: Vec::new(),
-        standings: replicas.map(|at| (at.broker.0, standing(at))).collect(),
-        cache_lost: has_lost_cache.then_some(leaders.me.0).into_iter().collect(),
+        standings: replicas
+            .map(|at| (at.broker.0, standing(at)))
+            .collect_tree(),
+        cache_lost: has_lost_cache
+            .then_some(leaders.me.0)
+            .into_iter()
+            .collect_tree(),
         leaderless_for: leaderless_for.unwrap_or_default(),
     };
     (!is_led || matches!(election.outlook(), Outlook::NoQuorum(_))).then_some(election)

@@ -72,7 +72,7 @@ use highwater_net::tls::Tls;
 use highwater_net::{Methods, Owners};
 use highwater_partition::Leaderships;
 use highwater_proto::internal::v1;
-use highwater_proto::{ApiError, BrokerId, Reason, boxed};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _, Reason, boxed};
 use highwater_storage::mutex::lock;
 use incoming::Incoming;
 pub use leaders::LeaderTable;
@@ -342,7 +342,7 @@ impl Peers {
             tokio::time::sleep(interval).await;
             let liveness = self.shared.liveness();
             let is_heard = |id: &BrokerId| liveness.is_heard_after(*id, since_ms);
-            heard = liveness.up().filter(is_heard).collect();
+            heard = liveness.up().filter(is_heard).collect_tree();
             if heard.len() == liveness.up().count() {
                 break;
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 
 use super::Peers;
 
@@ -34,6 +34,6 @@ impl Peers {
         if !self.shared.is_peer_full.load(Ordering::Relaxed) {
             return BTreeSet::new();
         }
-        self.shared.liveness().full().collect()
+        self.shared.liveness().full().collect_tree()
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use highwater_config::Seed;
 use highwater_consensus::{GroupId, ReplicaId};
 use highwater_controller::{Broker, ClusterImage, Delta, Listener, Topic};
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -229,7 +229,7 @@ impl Routes {
             .chain(table.seeds.keys())
             .filter(|broker| **broker != self.me)
             .filter_map(|broker| Some((*broker, table.addresses(*broker).next()?.clone())))
-            .collect()
+            .collect_tree()
     }
 
     /// The replicas that `broker` holds.

@@ -15,8 +15,8 @@ use highwater_machines::GroupMachine;
 use highwater_net::Owners;
 use highwater_net::metrics;
 use highwater_net::tls::Tls;
-use highwater_proto::BrokerId;
 use highwater_proto::internal::v1::{DescribeResponse, Heartbeat, ShardPulse};
+use highwater_proto::{BrokerId, CollectTree as _};
 use highwater_storage::mutex::lock;
 use highwater_storage::{Offset, RaftIndex, SlowKind, SlowLog, StagedFrom, Staging};
 use prometheus::IntCounter;
@@ -347,7 +347,7 @@ impl Shared {
             gauge.set(i64::from(is_up));
         }
         if has_changed {
-            let up = Arc::new(self.liveness().up().collect());
+            let up = Arc::new(self.liveness().up().collect_tree());
             self.up.send_replace(up);
         }
     }

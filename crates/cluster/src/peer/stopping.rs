@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use highwater_proto::BrokerId;
 use highwater_proto::boxed;
+use highwater_proto::{BrokerId, CollectTree as _};
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
@@ -40,6 +40,6 @@ impl Peers {
     pub(crate) fn stopping(&self) -> BTreeSet<BrokerId> {
         let is_stopping = self.shared.is_stopping.load(Ordering::Relaxed);
         let me = is_stopping.then_some(self.me().broker);
-        self.shared.liveness().stopping().chain(me).collect()
+        self.shared.liveness().stopping().chain(me).collect_tree()
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use highwater_proto::TopicId;
+use highwater_proto::{CollectTree as _, TopicId};
 use uuid::Uuid;
 
 use super::{ClusterImage, no_topic};
@@ -66,7 +66,7 @@ impl ClusterImage {
             .flat_map(|it| &it.partitions);
         let damage = Damage {
             points: self.backup.kept.iter().map(|it| it.id.number).collect(),
-            groups: partitions.map(|it| it.group).collect(),
+            groups: partitions.map(|it| it.group).collect_tree(),
             reads: true,
         };
         let backup = self.backup_mut();

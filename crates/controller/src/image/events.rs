@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::{BrokerId, ProducerId, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, ProducerId, TopicId};
 use highwater_storage::RaftIndex;
 use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
@@ -193,7 +193,7 @@ impl ClusterImage {
         self.forget_restore(id);
         Arc::make_mut(&mut self.tally).subtract(&topic.partitions);
         let replicas = topic.partitions.iter().flat_map(Partition::everybody);
-        let waiting = replicas.map(|replica| replica.broker).collect();
+        let waiting = replicas.map(|replica| replica.broker).collect_tree();
         if !self.reassigned.is_empty() {
             Arc::make_mut(&mut self.reassigned).retain(|(topic, _)| *topic != id);
         }

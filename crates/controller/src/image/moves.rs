@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_consensus::ReplicaId;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::{Broker, BrokerState, ClusterImage, Topic, no_topic};
@@ -96,7 +96,7 @@ impl ClusterImage {
         self.brokers()
             .filter(draining)
             .map(|broker| broker.id)
-            .collect()
+            .collect_tree()
     }
 
     /// The brokers whose replicas are not expected back.

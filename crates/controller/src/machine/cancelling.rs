@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::{BrokerId, PartitionIndex};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex};
 
 use super::moves::{brokers_of, plan};
 use super::{ControllerMachine, Decided, check_min_insync_replicas};
@@ -47,7 +47,7 @@ impl ControllerMachine {
         if planned.is_empty() {
             return Err(Error::NothingToCancel);
         }
-        let topics: BTreeSet<_> = cancelled.iter().map(|(topic, _)| *topic).collect();
+        let topics: BTreeSet<_> = cancelled.iter().map(|(topic, _)| *topic).collect_tree();
         for topic in topics.into_iter().filter_map(|id| view.topic(id)) {
             let settled = settled_factor(topic, |index, partition| {
                 match cancelled.contains(&(topic.id, index)) {
@@ -97,8 +97,11 @@ fn would_begin_again(
         });
     }
     let moving = partition.reassignment.as_ref()?;
-    let set =
-        |replicas: &[ReplicaAssignment]| brokers_of(replicas).into_iter().collect::<BTreeSet<_>>();
+    let set = |replicas: &[ReplicaAssignment]| {
+        brokers_of(replicas)
+            .into_iter()
+            .collect_tree::<BTreeSet<_>>()
+    };
     if set(&moving.target) != set(&partition.replicas) {
         return None;
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Decision;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId};
 
 use super::assignment::check_brokers;
 use super::cancelling::{cancellation, factor_set, settled_factor};
@@ -327,7 +327,7 @@ fn factor_changes(
     view: &ClusterImage,
     sizes: &BTreeMap<(TopicId, PartitionIndex), usize>,
 ) -> Vec<Event> {
-    let topics: BTreeSet<_> = sizes.keys().map(|(topic, _)| *topic).collect();
+    let topics: BTreeSet<_> = sizes.keys().map(|(topic, _)| *topic).collect_tree();
     let change = |id| {
         let topic = view.topic(id)?;
         let factor = settled_factor(topic, |index, partition| {
@@ -355,7 +355,8 @@ fn start(
     before: &Partition,
     target: Vec<ReplicaAssignment>,
 ) {
-    let set = |replicas: &[ReplicaAssignment]| replicas.iter().copied().collect::<BTreeSet<_>>();
+    let set =
+        |replicas: &[ReplicaAssignment]| replicas.iter().copied().collect_tree::<BTreeSet<_>>();
     let is_order_only = set(&target) == set(&before.replicas);
     events.push(Event::ReassignmentStarted {
         topic_id,

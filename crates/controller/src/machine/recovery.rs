@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use highwater_consensus::Members;
 use highwater_consensus::machine::Decision;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId};
 
 use super::{ControllerMachine, Decided, propose};
 use crate::command::{RecoverPartition, RecoveryReport, Response, Trace};
@@ -108,7 +108,7 @@ impl ControllerMachine {
         if is_lost || command.lost.contains(&survivor.broker) {
             return cannot(format!("replica {} is lost", survivor.id.0));
         }
-        let held_by: BTreeSet<_> = partition.everybody().map(|at| at.broker).collect();
+        let held_by: BTreeSet<_> = partition.everybody().map(|at| at.broker).collect_tree();
         if let Some(stranger) = command.lost.difference(&held_by).next() {
             return cannot(format!("broker {stranger} holds no replica of it"));
         }
@@ -171,7 +171,7 @@ fn check_needed(
         .iter()
         .filter(|(_, it)| **it == Trace::Useless);
     let out = failed.map(|(broker, _)| broker).chain(&command.lost);
-    let running = partition.running_without(&out.copied().collect());
+    let running = partition.running_without(&out.copied().collect_tree());
     let ids = |replicas: &[ReplicaAssignment]| Vec::from_iter(replicas.iter().map(|at| at.id));
     // While its voters change, it needs a majority of the new ones too.
     let target = partition.reassignment.as_ref().map(|it| ids(&it.target));

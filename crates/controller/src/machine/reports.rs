@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Decision;
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, CollectTree as _};
 
 use super::cancelling::{factor_set, settled_factor};
 use super::moves::NewIds;
@@ -22,7 +22,10 @@ impl ControllerMachine {
         let partition = self.view().partition(topic_id, index);
         let partition = partition.filter(|partition| partition.epoch == report.epoch);
         let ids = |replicas: &[ReplicaAssignment]| {
-            replicas.iter().map(|at| at.id).collect::<BTreeSet<_>>()
+            replicas
+                .iter()
+                .map(|at| at.id)
+                .collect_tree::<BTreeSet<_>>()
         };
         let is_done = partition.and_then(|partition| {
             let moving = partition.reassignment.as_ref()?;

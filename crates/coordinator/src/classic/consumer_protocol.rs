@@ -8,7 +8,7 @@ use highwater_kafka::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, ConsumerProtocolTopicPartitions,
     PROTOCOL_TYPE,
 };
-use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_proto::{CollectTree as _, PartitionIndex, TopicId, TopicIdPartition};
 
 use super::group::{ClassicGroup, Member};
 use crate::catalog::{Catalog, CatalogTopic};
@@ -33,7 +33,7 @@ pub(super) fn subscription(group: &ClassicGroup, member: &Member) -> Option<BTre
     let metadata = profile.metadata(&group.generation.protocol);
     let metadata = readable(group, metadata.unwrap_or(preferred))?;
     let decoded = ConsumerProtocolSubscription::decode_prefix(metadata, DECODE_BYTES).ok()?;
-    Some(decoded.topics.into_iter().collect())
+    Some(decoded.topics.into_iter().collect_tree())
 }
 
 /// The existing partitions in a member's assignment, sorted, unless it is opaque.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{CollectTree as _, TopicIdPartition};
 
 use super::group::ConsumerGroup;
 use super::member::CurrentAssignment;
@@ -71,7 +71,9 @@ pub(crate) fn check_fetcher(
 /// A test of whether a member subscribes to a partition's topic, or still owns the partition.
 pub(crate) fn is_read_by(group: &ConsumerGroup) -> impl Fn(&TopicIdPartition) -> bool {
     let records = group.records.values();
-    let topics: BTreeSet<_> = records.flat_map(|record| &record.member.topics).collect();
+    let topics: BTreeSet<_> = records
+        .flat_map(|record| &record.member.topics)
+        .collect_tree();
     move |partition| topics.contains(&partition.topic) || group.owners.contains_key(partition)
 }
 

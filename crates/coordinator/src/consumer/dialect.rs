@@ -1,5 +1,7 @@
 //! How the heartbeats of Kafka's KIP-848 clients differ from those of Highwater's own.
 
+use highwater_proto::CollectTree as _;
+
 use super::group::ConsumerGroup;
 use crate::command::{Heartbeat, HeartbeatKind};
 use crate::error::Error;
@@ -53,7 +55,7 @@ pub(super) fn complete(group: &ConsumerGroup, heartbeat: &mut Heartbeat) -> Resu
         }
     }
     if omitted.owned {
-        heartbeat.owned = held.partitions().collect();
+        heartbeat.owned = held.partitions().collect_tree();
     } else if heartbeat.presence == HeartbeatKind::Stay(held.epoch) {
         // It may acknowledge an assignment that a later one has replaced.
         heartbeat.owned.retain(|owned| held.since(*owned).is_some());

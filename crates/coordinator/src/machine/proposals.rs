@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_consensus::machine::{CommittedEntry, EntryKind, InvalidEntry, NewEntry};
-use highwater_proto::ProducerId;
+use highwater_proto::{CollectTree as _, ProducerId};
 use highwater_storage::{Offset, RaftIndex, Term};
 
 use super::{CoordinatorMachine, Projected, Proposal, growth_bytes};
@@ -36,7 +36,7 @@ impl CoordinatorMachine {
             .into_iter()
             .flat_map(|last| &last.events);
         let events = events.filter(|event| event.change.affects_membership());
-        events.map(|event| &event.group).collect()
+        events.map(|event| &event.group).collect_tree()
     }
 
     /// The owners whose transaction the last proposal completes.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_consensus::machine::{Decision, Timestamp};
-use highwater_proto::{TopicId, TopicIdPartition};
+use highwater_proto::{CollectTree as _, TopicId, TopicIdPartition};
 
 use super::{CoordinatorMachine, GROUPS_PER_ENTRY};
 use crate::catalog::Catalog;
@@ -234,7 +234,7 @@ impl CoordinatorMachine {
             Kind::Consumer(group) if group.active_since_ms()? <= until_ms => {
                 let partitions = offsets.iter().map(|(partition, _)| *partition);
                 let read = partitions.filter(consumer::commit::is_read_by(group));
-                read.map(|partition| partition.topic).collect()
+                read.map(|partition| partition.topic).collect_tree()
             }
             Kind::Classic(_) | Kind::Consumer(_) | Kind::Share(_) => return None,
         };

@@ -5,8 +5,8 @@ use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use highwater_consensus::machine::Timestamp;
-use highwater_proto::ProducerId;
 use highwater_proto::transaction::{Marker, Outcome};
+use highwater_proto::{CollectTree as _, ProducerId};
 
 use super::{CoordinatorMachine, Decided, answer_now};
 use crate::command::{Commit, Response};
@@ -249,7 +249,7 @@ impl CoordinatorMachine {
                 _ => None,
             });
         let mut aborts = Vec::new();
-        for (group, member) in leaving.collect::<BTreeSet<_>>() {
+        for (group, member) in leaving.collect_tree::<BTreeSet<_>>() {
             let lane = |lane| Owner::Member {
                 group: Arc::clone(group),
                 member: Arc::clone(member),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use highwater_kafka::consumer_protocol::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, PROTOCOL_TYPE,
 };
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{CollectTree as _, TopicIdPartition};
 
 use super::{Translated, generation_of, translate};
 use crate::assignor::Assignor;
@@ -60,8 +60,8 @@ pub(crate) fn to_consumers(
             epoch,
             known_epoch: epoch,
             is_away: false,
-            assigned: assigned.iter().map(|one| (*one, epoch)).collect(),
-            revoking: revoking.map(|one| (one, epoch)).collect(),
+            assigned: assigned.iter().map(|one| (*one, epoch)).collect_tree(),
+            revoking: revoking.map(|one| (one, epoch)).collect_tree(),
         };
         update.record(Change::MemberSet(Arc::new(member)));
         update.record(Change::HeldSet {

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_kafka::consumer_protocol::ConsumerProtocolSubscription;
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{CollectTree as _, TopicIdPartition};
 
 use crate::catalog::Catalog;
 use crate::classic::Profile;
@@ -52,7 +52,7 @@ fn translate(profile: &Profile, protocol: &str, catalog: &Catalog) -> Option<Tra
         return None;
     }
     let subscription = Subscription {
-        names: named.topics.into_iter().collect(),
+        names: named.topics.into_iter().collect_tree(),
         ..Subscription::default()
     };
     let member = Member {

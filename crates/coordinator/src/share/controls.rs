@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::queue::{Action, Start};
-use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_proto::{CollectTree as _, PartitionIndex, TopicId, TopicIdPartition};
 use highwater_topic::OffsetReset;
 
 use super::command::{Confirmed, Outcome, Receipt};
@@ -130,7 +130,7 @@ impl<'a> ShareUpdate<'a> {
             Action::Reset(start) => queue.is_confirmed.then_some((*at, Action::Open(start))),
             action => Some((*at, action)),
         });
-        actions.collect()
+        actions.collect_tree()
     }
 
     /// Whether the partition's log or the coordinator's may have gone back after a queue's control.
@@ -200,7 +200,7 @@ impl<'a> ShareUpdate<'a> {
             return Err(Error::MetadataBehind);
         }
         let actions = starts.iter().map(|(at, it)| (*at, Action::Reset(*it)));
-        self.issue(actions.collect(), catalog);
+        self.issue(actions.collect_tree(), catalog);
         Ok(())
     }
 
@@ -238,7 +238,7 @@ impl<'a> ShareUpdate<'a> {
 
     /// Drops all queues. The group ends when the last partition has confirmed that.
     pub(crate) fn delete(&mut self) -> Result<(), Error> {
-        let topics = self.group().topics.keys().copied().collect();
+        let topics = self.group().topics.keys().copied().collect_tree();
         self.drop_queues(&topics)?;
         if !self.group().is_being_deleted {
             self.record(Change::DeletionBegun);
@@ -260,7 +260,7 @@ impl<'a> ShareUpdate<'a> {
                 }
             }
         }
-        let topics = BTreeSet::from_iter(changed.keys().map(|at| at.topic));
+        let topics: BTreeSet<_> = changed.keys().map(|at| at.topic).collect_tree();
         self.set_queues(changed.into_iter().collect());
         for topic in topics {
             if self.group().queues_of(topic).next().is_none() {
@@ -309,7 +309,11 @@ impl<'a> ShareUpdate<'a> {
 
     /// Issues controls for partitions of the catalog, and notes their topics as they are now.
     fn issue(&mut self, actions: Actions, catalog: &Catalog) {
-        for id in BTreeSet::from_iter(actions.keys().map(|at| at.topic)) {
+        for id in actions
+            .keys()
+            .map(|at| at.topic)
+            .collect_tree::<BTreeSet<_>>()
+        {
             if let Some(deleted) = self.predecessor(id, catalog) {
                 self.record(Change::TopicRemoved(deleted));
             }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use highwater_consensus::Members;
 use highwater_controller::{ClusterImage, is_controller_log};
 use highwater_partition::LogPart;
+use highwater_proto::CollectTree as _;
 use highwater_storage::{
     AppliedState, Finding, Frame, LogId, MissingFrames, RaftIndex, RecoveredLog, Repair,
 };
@@ -52,7 +53,7 @@ pub fn replicated_logs(repair: &Repair) -> BTreeMap<LogId, Replicated> {
     };
     let all = repair.damaged_logs();
     all.filter_map(|(it, found)| Some((it.log, judge(&DamagedLog::read(it, found))?)))
-        .collect()
+        .collect_tree()
 }
 
 /// The logs of the partitions that have several replicas, or are getting them.

@@ -7,7 +7,7 @@ use highwater_controller::ClusterImage;
 use highwater_coordinator::transaction::Owner;
 use highwater_coordinator::{CoordinatorMachine, Limits};
 use highwater_partition::LostEnds;
-use highwater_proto::ProducerId;
+use highwater_proto::{CollectTree as _, ProducerId};
 use highwater_storage::{AppliedState, LogId, Offset, Repair};
 
 use super::damaged_log::DamagedLog;
@@ -55,7 +55,7 @@ impl Settlement {
             let machine = CoordinatorMachine::new(&found.applied.snapshot, Limits::default());
             Some(machine.ok()?.owners_after(events(&readable(found))))
         });
-        known.flatten().collect()
+        known.flatten().collect_tree()
     }
 
     fn add(&mut self, damaged: &DamagedLog<'_>, committed: &[(LogId, Offset)]) {

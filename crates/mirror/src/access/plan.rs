@@ -9,6 +9,7 @@ use std::time::Duration;
 use highwater_client::access::{
     Effect, Limits, Quota, QuotaChange, Rule, User, UserAction, Verifier,
 };
+use highwater_proto::CollectTree as _;
 
 use super::Access;
 
@@ -173,7 +174,11 @@ impl Plan {
     fn quotas(&mut self, sides: &Sides<'_>) {
         let (source, target) = (&sides.source.quotas, &sides.target.quotas);
         let mut kept = 0;
-        for entity in BTreeSet::from_iter(source.keys().chain(target.keys())) {
+        for entity in source
+            .keys()
+            .chain(target.keys())
+            .collect_tree::<BTreeSet<_>>()
+        {
             let of = |quotas: &BTreeMap<_, Limits>| quotas.get(entity).cloned().unwrap_or_default();
             let (mut limits, current, copied) = (of(source), of(target), of(&sides.copied.quotas));
             let extra = current.keys().filter(|kind| !limits.contains_key(kind));

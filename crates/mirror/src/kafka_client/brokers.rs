@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use highwater_kafka::ClientRequest;
 use highwater_kafka::messages::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use highwater_proto::CollectTree as _;
 
 use super::KafkaConfig;
 use super::connection::Connection;
@@ -186,7 +187,7 @@ impl Known {
         let brokers = metadata.brokers.iter();
         self.addresses = brokers
             .map(|broker| (broker.node_id, address(&broker.host, broker.port)))
-            .collect();
+            .collect_tree();
         for topic in &metadata.topics {
             let partitions = topic.partitions.iter();
             let leaders = partitions.map(|one| (one.partition_index, one.leader_id));

@@ -8,6 +8,7 @@ use highwater_kafka::messages::{
     CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource, IncrementallyAlterableConfig,
 };
+use highwater_proto::CollectTree as _;
 
 use super::brokers::Brokers;
 use super::connection::BROKER_TIMEOUT_MS;
@@ -53,7 +54,7 @@ pub(super) async fn configs(brokers: &Brokers, name: &str) -> Result<BTreeMap<St
         let (value, is_override) = (config.value?, config.config_source == SET_ON_TOPIC);
         Some((config.name, Config { value, is_override }))
     });
-    Ok(configs.collect())
+    Ok(configs.collect_tree())
 }
 
 pub(super) async fn set_configs(

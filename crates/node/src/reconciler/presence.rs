@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use highwater_consensus::ReplicaId;
 use highwater_controller::ClusterImage;
 use highwater_controller::reconcile::{Action, Location, Presence, Scope, reconcile};
+use highwater_proto::CollectTree as _;
 use highwater_storage::LogId;
 
 use super::{Reconciler, name_of};
@@ -23,7 +24,7 @@ impl Reconciler {
     /// The state of each local replica whose location is known.
     fn present(&self, image: &ClusterImage, scope: &Scope) -> BTreeMap<Location, Presence> {
         let running = scope.replicas(&self.running).into_iter();
-        let mut present = BTreeMap::from_iter(running.map(|at| (at, Presence::Running)));
+        let mut present: BTreeMap<_, _> = running.map(|at| (at, Presence::Running)).collect_tree();
         let detached = scope.replicas(&self.detached).into_iter();
         present.extend(detached.map(|location| (location, Presence::Detached)));
         if self.parts.recovered.is_empty() {
@@ -76,6 +77,6 @@ impl Reconciler {
         let stopped = stopped.map(|log| (*log, format!("log {log}")));
         let running = running.iter();
         let running = running.map(|location| (LogId(location.replica.0), name_of(location)));
-        stopped.chain(running).collect()
+        stopped.chain(running).collect_tree()
     }
 }

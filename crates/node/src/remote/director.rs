@@ -13,7 +13,7 @@ use highwater_consensus::now_ms;
 use highwater_controller::backup::{BackupCommand, KeptPoint, PointId};
 use highwater_controller::{ClusterImage, Feature};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{ApiError, BrokerId, TopicIdPartition};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -328,7 +328,7 @@ impl Jobs {
             .iter()
             .flat_map(|it| &it.group_ids)
             .copied()
-            .collect();
+            .collect_tree();
         let missing = all.missing();
         let mut flaws = if missing.is_empty() {
             Vec::new()

@@ -14,7 +14,7 @@ use highwater_controller::backup::PointId;
 use highwater_controller::{ClusterImage, Partition};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
-use highwater_proto::{PartitionIndex, TopicIdPartition};
+use highwater_proto::{CollectTree as _, PartitionIndex, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use highwater_storage::{StagedFrom, Staging};
 use tokio::time::sleep;
@@ -138,7 +138,7 @@ impl Jobs {
 
     /// The error says what one of them lacks.
     async fn restore_all(&self, point: PointId, blanks: Vec<Blank>) -> Result<(), String> {
-        let wanted = BTreeSet::from_iter(blanks.iter().map(|blank| blank.source));
+        let wanted: BTreeSet<_> = blanks.iter().map(|blank| blank.source).collect_tree();
         let reading = self.bucket.work(None, move |objects| {
             Root::read(objects, point)?.entries(objects, |it| wanted.contains(&it.partition))
         });

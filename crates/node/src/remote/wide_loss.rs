@@ -5,6 +5,7 @@
 
 use highwater_controller::Feature;
 use highwater_controller::backup::{BackupCommand, Damage};
+use highwater_proto::CollectTree as _;
 use tracing::warn;
 
 use super::Parts;
@@ -23,7 +24,7 @@ impl Parts {
         let partitions = image.client_topics().flat_map(|it| &it.partitions);
         let damage = Damage {
             points: image.backup().kept.iter().map(|it| it.id.number).collect(),
-            groups: partitions.map(|it| it.group).collect(),
+            groups: partitions.map(|it| it.group).collect_tree(),
             reads: false,
         };
         let command = BackupCommand::ReportDamage(damage);

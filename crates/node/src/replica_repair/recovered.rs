@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use highwater_controller::{ClusterImage, Recovery, Topic};
 use highwater_net::health::{HealthFinding, HealthState, finding};
-use highwater_proto::{BrokerId, FindingReason, PartitionIndex};
+use highwater_proto::{BrokerId, CollectTree as _, FindingReason, PartitionIndex};
 
 /// Partitions that one finding names.
 const NAMED: usize = 8;
@@ -30,7 +30,10 @@ pub(super) fn findings(image: &ClusterImage, me: BrokerId) -> Vec<HealthFinding>
 }
 
 fn message(topic: &Topic, recoveries: &[(PartitionIndex, &Recovery)]) -> String {
-    let lost = BTreeSet::from_iter(recoveries.iter().flat_map(|(_, it)| &it.lost));
+    let lost: BTreeSet<_> = recoveries
+        .iter()
+        .flat_map(|(_, it)| &it.lost)
+        .collect_tree();
     let lost = Vec::from_iter(lost.into_iter().map(ToString::to_string));
     let how = match lost.is_empty() {
         true => "from their only replica".to_owned(),

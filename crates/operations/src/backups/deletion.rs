@@ -12,7 +12,7 @@ use highwater_controller::Topic;
 use highwater_controller::backup::{BackupCommand, PointId};
 use highwater_proto::description::FinalBackup;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Backups, of_bucket};
@@ -136,7 +136,7 @@ impl Backups {
                 records.state.offsets().start.0 + records.count(),
             ))
         });
-        Ok(ends.collect())
+        Ok(ends.collect_tree())
     }
 
     /// The offsets of the partitions whose leaders answer.
@@ -159,7 +159,11 @@ impl Backups {
                 questions.push(self.offsets_on(*leader, topic.id, some));
             }
         }
-        join_all(questions).await.into_iter().flatten().collect()
+        join_all(questions)
+            .await
+            .into_iter()
+            .flatten()
+            .collect_tree()
     }
 
     async fn offsets_on(

@@ -10,7 +10,7 @@ use highwater_controller::{ClusterImage, Feature, Topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_proto::description::Pruning;
-use highwater_proto::{ApiError, TopicId, boxed};
+use highwater_proto::{ApiError, CollectTree as _, TopicId, boxed};
 use uuid::Uuid;
 
 use super::{Backups, of_bucket, refused};
@@ -68,7 +68,7 @@ impl Backups {
                     .with("points", dropped_points)
                     .with_all("topic", &names)
             });
-            let topics = deleted.into_keys().collect();
+            let topics = deleted.into_keys().collect_tree();
             audited(
                 [audit],
                 self.controller.ask(BackupCommand::Prune { topics }.into()),
@@ -123,5 +123,5 @@ fn deleted_topics(
         .into_iter()
         .filter(|id| image.may_prune(*id))
         .map(named)
-        .collect())
+        .collect_tree())
 }

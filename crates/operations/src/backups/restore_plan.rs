@@ -13,7 +13,7 @@ use highwater_controller::{ClusterImage, Topic};
 use highwater_coordinator::RestoredOffsets;
 use highwater_net::access::{Permission, Resource};
 use highwater_proto::description::{RestorePlan, RestoredTopic};
-use highwater_proto::{ApiError, TopicId};
+use highwater_proto::{ApiError, CollectTree as _, TopicId};
 
 use super::history::topic_in;
 use super::{
@@ -99,7 +99,7 @@ fn describe(
     let wanted = image
         .client_topics()
         .filter(|it| only.is_none_or(|id| it.id == id));
-    let mut topics: BTreeMap<_, _> = wanted.map(|it| (it.id, empty_topic(it))).collect();
+    let mut topics: BTreeMap<_, _> = wanted.map(|it| (it.id, empty_topic(it))).collect_tree();
     root.for_each_entry(objects, |entry| match entry.contents {
         Contents::Records(records) => {
             if let Some(topic) = topics.get_mut(&entry.partition.topic) {
@@ -271,7 +271,7 @@ pub(super) fn note_on_readers(policy: &Policy, old: &str, new: &str) -> Option<S
         .rules()
         .select(&all)
         .map(|it| &it.principal)
-        .collect();
+        .collect_tree();
     let may_read = |principal: &Principal, topic| {
         let login = Login::of(principal.clone());
         policy

@@ -7,7 +7,7 @@ use highwater_cluster::api_error;
 use highwater_coordinator::{self as coordinator, Command, DeleteOffsets, GroupSummary, GroupView};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, PartitionIndex, TopicIdPartition, boxed};
+use highwater_proto::{ApiError, CollectTree as _, PartitionIndex, TopicIdPartition, boxed};
 
 use super::{Asker, Groups, allowed, intake, results_of};
 use crate::confirmation::confirm_by;
@@ -173,7 +173,7 @@ impl Groups {
         group: &str,
         partitions: impl Iterator<Item = &'a TopicIdPartition>,
     ) -> Vec<Change> {
-        let distinct = Vec::from_iter(BTreeSet::from_iter(partitions));
+        let distinct = Vec::from_iter(partitions.collect_tree::<BTreeSet<_>>());
         let topics = distinct.chunk_by(|a, b| a.topic == b.topic);
         Vec::from_iter(topics.map(|of_topic| {
             let audit = caller.change("offset_deleted", |event| {

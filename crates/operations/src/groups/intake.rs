@@ -10,7 +10,7 @@ use highwater_coordinator::{
     self as coordinator, Assignor, Catalog, CommitItem, Epoch, HeartbeatKind, Subscription,
 };
 use highwater_net::access::Caller;
-use highwater_proto::{ApiError, Reason, TopicIdPartition};
+use highwater_proto::{ApiError, CollectTree as _, Reason, TopicIdPartition};
 
 use super::{Heartbeat, OffsetToCommit};
 use crate::limits::within;
@@ -247,7 +247,7 @@ fn partitions(
     config: &GroupsConfig,
 ) -> Result<BTreeSet<TopicIdPartition>, ApiError> {
     check_items(named.len(), config)?;
-    let partitions: BTreeSet<_> = named.iter().copied().collect();
+    let partitions: BTreeSet<_> = named.iter().copied().collect_tree();
     if partitions.len() < named.len() {
         return Err(invalid(format!("`{field}` names a partition twice")));
     }

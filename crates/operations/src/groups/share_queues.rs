@@ -10,7 +10,7 @@ use highwater_machines::unknown_topic;
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
 use highwater_proto::queue::{self, Start};
-use highwater_proto::{ApiError, Reason, TopicId, TopicIdPartition, boxed, v1};
+use highwater_proto::{ApiError, CollectTree as _, Reason, TopicId, TopicIdPartition, boxed, v1};
 use tokio::time::Instant;
 
 use super::{Groups, ShareDialect, allowed, end_of_wait, intake};
@@ -67,14 +67,19 @@ impl Groups {
         };
         let by = end_of_wait(caller, ANSWERS_WAIT);
         let mut questions = Vec::new();
-        for partition in BTreeSet::from_iter(wanted.iter().flatten().copied()) {
+        for partition in wanted
+            .iter()
+            .flatten()
+            .copied()
+            .collect_tree::<BTreeSet<_>>()
+        {
             if existing.binary_search(&partition).is_ok() {
                 questions.push(self.describe_queue(&place, &group, partition, by));
             }
         }
         let answers = stream::iter(questions).buffer_unordered(QUESTIONS_AT_ONCE);
         let answers = answers.collect::<Vec<_>>().await.into_iter();
-        let states = BTreeMap::from_iter(answers.map(|it| (it.partition, it.state)));
+        let states: BTreeMap<_, _> = answers.map(|it| (it.partition, it.state)).collect_tree();
         let described = |partition: TopicIdPartition| DescribedQueue {
             partition,
             state: states.get(&partition).cloned().unwrap_or(Ok(None)),
@@ -212,7 +217,7 @@ impl Groups {
         let found = Vec::from_iter(topics.iter().map(|it| self.readable_topic(caller, it)));
         check_items(dialect, &found)?;
         let place = self.confirmed_place_of(&group).await?;
-        let ids = BTreeSet::from_iter(found.iter().flatten().copied());
+        let ids: BTreeSet<_> = found.iter().flatten().copied().collect_tree();
         let audits = Vec::from_iter(ids.iter().map(|id| self.audit_drop(caller, &group, *id)));
         let dropping = self.ask_share_group(&place, &group, Action::Drop(ids.clone()));
         let Answer::Queues(dropped) = audited(audits, dropping).await? else {

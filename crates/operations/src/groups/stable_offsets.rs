@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_machines::HostedCoordinator;
-use highwater_proto::TopicIdPartition;
+use highwater_proto::{CollectTree as _, TopicIdPartition};
 use tokio::time::Instant;
 
 /// How long a request waits for transactions that have staged offsets.
@@ -43,6 +43,9 @@ impl Stability {
             let staged = view.staged(group);
             awaited.retain(|staging| staged.binary_search(staging).is_ok());
         }
-        awaited.iter().map(|staging| staging.partition).collect()
+        awaited
+            .iter()
+            .map(|staging| staging.partition)
+            .collect_tree()
     }
 }

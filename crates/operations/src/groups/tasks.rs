@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_config::GroupsConfig;
 pub use highwater_coordinator::Stage;
 use highwater_coordinator::{Assignor, TaskId, Tasks};
-use highwater_proto::ApiError;
+use highwater_proto::{ApiError, CollectTree as _};
 
 use super::Heartbeat;
 use super::intake::{check_items, invalid, is_name};
@@ -45,7 +45,7 @@ pub(super) fn stages(beat: &Heartbeat<'_>, assignor: Option<Assignor>) -> Result
         .subscription
         .iter()
         .flat_map(|wanted| &wanted.names)
-        .collect();
+        .collect_tree();
     let mut by_name = BTreeMap::new();
     for (name, stage) in stages {
         if !is_name(name) || by_name.insert(name.clone(), stage.clone()).is_some() {
@@ -68,5 +68,5 @@ pub(super) fn lags(
     config: &GroupsConfig,
 ) -> Result<BTreeMap<TaskId, u64>, ApiError> {
     check_items(report.lags.len(), config)?;
-    Ok(report.lags.iter().cloned().collect())
+    Ok(report.lags.iter().cloned().collect_tree())
 }

@@ -14,7 +14,7 @@ use highwater_machines::{HostedCoordinator, HostedPartition};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_partition::ReplayedTransactions;
 use highwater_proto::transaction::{Outcome, Producer};
-use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition, boxed};
+use highwater_proto::{CollectTree as _, PartitionIndex, TopicId, TopicIdPartition, boxed};
 use highwater_storage::Offset;
 use tokio::time::Instant;
 
@@ -252,10 +252,10 @@ fn without_records(
 
 /// The offsets that transactions other than `own` have staged in the groups of a coordinator.
 fn staged_by_others(found: &PublishedTransactions, own: &[InterruptedTransaction]) -> Vec<Remnant> {
-    let own = BTreeSet::from_iter(own.iter().map(|one| one.producer.id));
+    let own: BTreeSet<_> = own.iter().map(|one| one.producer.id).collect_tree();
     let stagers = found.stagers().into_iter();
     // A transaction may have staged offsets in several groups.
-    let stagers = BTreeSet::from_iter(stagers.map(|(_, id, number)| (id, number)));
+    let stagers: BTreeSet<_> = stagers.map(|(_, id, number)| (id, number)).collect_tree();
     let others = stagers.into_iter().filter(|(id, _)| !own.contains(id));
     others
         .map(|(id, number)| Remnant::staged(id, number))

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_config::Balancing;
 use highwater_controller::{AWAY_AFTER, Absence, Broker, BrokerState, Command, Registration};
-use highwater_proto::{ApiError, BrokerId};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _};
 use tracing::{debug, info};
 
 use super::ControllerClient;
@@ -36,7 +36,11 @@ impl ControllerClient {
             }
             replaces && useless_for >= patience && !image.is_in_maintenance(*id)
         };
-        let dead = image.brokers().map(|it| it.id).filter(is_dead).collect();
+        let dead = image
+            .brokers()
+            .map(|it| it.id)
+            .filter(is_dead)
+            .collect_tree();
         Absence { down, dead }
     }
 
@@ -89,7 +93,7 @@ impl ControllerClient {
             .brokers()
             .map(|broker| broker.id)
             .filter(is_down)
-            .collect()
+            .collect_tree()
     }
 
     /// Brokers that have been silent or stalled for too long to be merely slow.
@@ -97,6 +101,6 @@ impl ControllerClient {
         let image = self.cluster.image();
         let ids = image.brokers().map(|broker| broker.id);
         ids.filter(|id| self.peers.outage(*id) >= AWAY_AFTER)
-            .collect()
+            .collect_tree()
     }
 }

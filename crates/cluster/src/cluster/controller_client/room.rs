@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_controller::backup::BackupCommand;
 use highwater_controller::{Absence, ClusterImage, Command, Disks};
-use highwater_proto::{ApiError, BrokerId};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _};
 use highwater_storage::mutex::lock;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
@@ -63,7 +63,7 @@ impl ControllerClient {
             return None;
         }
         let (image, absence) = (self.cluster.image(), self.absence());
-        let brokers = BTreeSet::from_iter(image.brokers().map(|broker| broker.id));
+        let brokers: BTreeSet<_> = image.brokers().map(|broker| broker.id).collect_tree();
         if brokers.len() > 1
             && self.last_survey.claim_next(&brokers - &absence.down)
             && let Ok(Ok(disks)) = timeout(SURVEY_WAIT, self.disks(&image, &absence)).await

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use highwater_consensus::ReplicaId;
 use highwater_controller::{self as controller, RecoverPartition, Trace};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{BrokerId, PartitionIndex, TopicId, boxed};
+use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId, boxed};
 use tonic::Status;
 use wire::controller_service_client::ControllerServiceClient;
 
@@ -42,7 +42,7 @@ impl ControllerClient {
             (at.broker, trace)
         });
         let traces = join_all(tracing).await;
-        command.traces = traces.into_iter().collect();
+        command.traces = traces.into_iter().collect_tree();
         command
     }
 
