@@ -37,7 +37,15 @@ pub(super) fn must_keep(fs: &dyn Fs, path: &Path, recovered: &RecoveredLog) -> f
             return Ok(true);
         }
     }
-    Ok(is_own && was_given_up(&recovered.log, &spec) && is_first_intact(&*file, &spec)?)
+    if !is_own || !was_given_up(&recovered.log, &spec) {
+        return Ok(false);
+    }
+    // A file that begins with the placeholder itself was written after the repair.
+    let first = walk_until(&*file, &spec, |_| true)?;
+    if first.is_some_and(|first| first.kind == FrameKind::Lost) {
+        return Ok(false);
+    }
+    is_first_intact(&*file, &spec)
 }
 
 /// Moves a file of a log to the quarantine, durably.
@@ -101,8 +109,11 @@ fn was_given_up(log: &Log, spec: &SegmentSpec) -> bool {
     if index < log.first_index() || index > log.last_index() {
         return false;
     }
-    match log.read(index, index.next(), 0) {
-        Ok(frames) => frames.iter().any(|frame| frame.kind == FrameKind::Lost),
+    // In a compacted log, the frame that covers `index` can be a filler with a later index.
+    match log.read(index, log.last_index().next(), 0) {
+        Ok(frames) => frames
+            .first()
+            .is_some_and(|frame| frame.kind == FrameKind::Lost),
         // The log's own copy cannot be read.
         Err(_) => true,
     }

@@ -59,6 +59,8 @@ fn crash_once(model: &Model, image: &Image, mode: CrashMode, seed: u64) -> u64 {
     fs.record_images();
     let opened = open(&fs, seed).unwrap_or_else(|error| panic!("{error}"));
     check(model, image.step, mode, &opened);
+    // What a crash leaves behind needs no operator.
+    assert_eq!(opened.quarantined_files, [""; 0]);
     let recovering = fs.take_images();
     works_on(fs, opened, seed);
     let Some(second) =

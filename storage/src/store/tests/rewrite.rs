@@ -94,6 +94,7 @@ fn a_crash_at_any_step_leaves_the_originals_or_the_copies() {
                     damage,
                 } = &opened.logs[0];
                 assert_eq!(*damage, None, "{mode:?} at step {seed}");
+                assert_eq!(opened.quarantined_files, [""; 0], "{mode:?} at step {seed}");
                 assert!(log.last_index().0 >= acknowledged);
                 assert_eq!(files_in(&crashed, "topics"), log.segments().len());
                 if log.cleaned().is_rewritten() {
