@@ -72,9 +72,13 @@ class Highwater:
 
     def start(self, *brokers: int) -> None:
         for broker in brokers:
-            flags = [f"--set={key}={value}" for key, value in self._settings_of(broker).items()]
-            log = self._folder / f"broker-{broker}.log"
             program = self._programs.get(broker, binary("highwater-broker"))
+            settings = self._settings_of(broker)
+            if program != binary("highwater-broker"):
+                # The last release refuses this key, which it does not know.
+                del settings["groups.revocation_delay_ms"]
+            flags = [f"--set={key}={value}" for key, value in settings.items()]
+            log = self._folder / f"broker-{broker}.log"
             self._processes[broker] = Process(log, program, *flags)
         for broker in brokers:
             self._processes[broker].wait_for_output("ready 127.0.0.1:")
