@@ -1,7 +1,7 @@
 //! What a broker tells about topics, the cluster, moves, queues and the backup.
 //!
 //! The broker's operations return these types, and the client returns them to programs. Each has
-//! one mapping to its message of [`v1`](crate::v1), by [`Wire`].
+//! one mapping to its message of [`v1`], by [`Wire`].
 //!
 //! With the feature `serde`, the types that the command line and the HTTP API print as they are
 //! implement `Serialize`, with the field names of `docs/reference/json.md`.
