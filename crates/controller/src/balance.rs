@@ -121,11 +121,11 @@ impl ClusterImage {
                 .iter()
                 .any(|it| it.name.starts_with(KAFKA_LISTENER_PREFIX))
         };
-        let lacking = self.brokers().filter(|it| !has_one(it)).map(|it| it.id);
-        match self.brokers().any(|it| has_one(it)) {
-            true => lacking.collect_tree(),
-            false => BTreeSet::new(),
+        if !self.brokers().any(|it| has_one(it)) {
+            return BTreeSet::new();
         }
+        let lacking = self.brokers().filter(|it| !has_one(it));
+        lacking.map(|it| it.id).collect_tree()
     }
 
     /// Plans the moves that balance the cluster. Partitions that are being changed count where they

@@ -139,7 +139,8 @@ impl Evictions {
     ) -> Result<wire::ReportLostChunkResponse, Status> {
         let object = Object::decode(request.chunk.unwrap_or_default(), None);
         let object = object.map_err(Status::invalid_argument)?;
-        let (hosted, index) = (self.hosted.load(), PartitionIndex(request.partition));
+        let hosted = self.hosted.load();
+        let index = PartitionIndex(request.partition);
         let here =
             TopicId::from_slice(&request.topic_id).and_then(|topic| hosted.get(topic, index));
         let start = object.span.offsets.start;

@@ -173,7 +173,8 @@ impl Groups {
         group: &str,
         partitions: impl Iterator<Item = &'a TopicIdPartition>,
     ) -> Vec<Change> {
-        let distinct = Vec::from_iter(partitions.collect_tree::<BTreeSet<_>>());
+        let distinct: BTreeSet<_> = partitions.collect_tree();
+        let distinct: Vec<_> = distinct.into_iter().collect();
         let topics = distinct.chunk_by(|a, b| a.topic == b.topic);
         Vec::from_iter(topics.map(|of_topic| {
             let audit = caller.change("offset_deleted", |event| {
