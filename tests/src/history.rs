@@ -98,6 +98,19 @@ pub enum SendOutcome {
     },
 }
 
+impl SendOutcome {
+    /// The outcome of a batch that failed and is not sent again.
+    #[must_use]
+    pub fn failed(reason: &str, is_definite: bool) -> Self {
+        let reason = reason.to_owned();
+        if is_definite {
+            Self::Refused { reason }
+        } else {
+            Self::Unknown { reason }
+        }
+    }
+}
+
 /// One answer to one reader.
 #[derive(Clone, Debug)]
 pub struct Read {

@@ -30,6 +30,7 @@ mod naming;
 mod newcomers;
 mod operator;
 mod options;
+mod orders;
 mod power_loss;
 mod queue_client;
 mod report;

@@ -1,26 +1,28 @@
-//! The clients in Rust. [`super::lines`] says what they read and print.
+//! The clients in Rust: they run the writers and readers of [`highwater_tests::workload`].
+//! [`super::lines`] says what they read and print.
 
 use std::env::var;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use futures::future::{join_all, try_join_all};
-use highwater_client::{
-    BatchBuilder, Client, ConsumedRecord, Delivery, Error, NewRecord, Rebalance, Record,
-};
-use highwater_proto::{PartitionIndex, TopicId, v1};
+use futures::StreamExt as _;
+use futures::future::try_join_all;
+use highwater_client::{Client, ConsumedRecord, Error, Rebalance};
+use highwater_proto::TopicId;
 use highwater_streams::{App, Backend, Topic};
-use highwater_tests::checker::incremental::{PARTITIONS, Run, Sum, TABLE};
-use highwater_tests::stamp::Place;
-use highwater_tests::workload::api::{Api, named};
-use highwater_tests::workload::now_ms;
+use highwater_tests::checker::incremental::{Run, Sum};
+use highwater_tests::workload::api::Api;
+use highwater_tests::workload::client_reader::{Observer, follow};
+use highwater_tests::workload::client_writer::{self, TopicNames};
 use highwater_tests::workload::router::Router;
+use highwater_tests::workload::write_plain;
 use tokio::sync::mpsc::{self, Receiver};
 use uuid::Uuid;
 
 use super::clients::Role;
 use super::lines::Order;
+use super::orders::Orders;
 use super::queue_client;
 use super::security::Login;
 
@@ -55,7 +57,13 @@ pub(super) fn run_client(role: &str) -> Result<()> {
     Ok(())
 }
 
-async fn play(role: Role, orders: Receiver<Order>) -> Result<()> {
+async fn play(role: Role, received: Receiver<Order>) -> Result<()> {
+    let orders = Orders {
+        received,
+        topic: TopicId(setting("TOPIC_ID")?.parse::<Uuid>()?),
+        table: TopicId(setting("TABLE_ID")?.parse::<Uuid>()?),
+        sets_timestamps: role != Role::Plain,
+    };
     let login = Login {
         ca: setting("CA")?.into(),
         user: setting("USER")?,
@@ -90,83 +98,43 @@ fn setting(name: &str) -> Result<String> {
 }
 
 /// Sends each batch once, by the bare protocol.
-async fn send_plainly(login: &Login, brokers: &str, mut orders: Receiver<Order>) -> Result<()> {
+async fn send_plainly(login: &Login, brokers: &str, mut orders: Orders) -> Result<()> {
     let ca = std::fs::read(&login.ca)?;
     let api = |address| Api::logged_in(address, &ca, &login.user, &login.password);
     let addresses = brokers.split(',').map(str::parse);
-    let mut router = Router::with(&addresses.collect::<Result<Vec<_>, _>>()?, api);
-    let id = |name| anyhow::Ok(TopicId(setting(name)?.parse::<Uuid>()?));
-    let (topic, table) = (id("TOPIC_ID")?, id("TABLE_ID")?);
+    let router = Router::with(&addresses.collect::<Result<Vec<_>, _>>()?, api);
     println!("ready");
-    while let Some(order) = orders.recv().await {
-        let record = |key: Option<String>, value: Option<String>| v1::Record {
-            key: key.map(Into::into),
-            value: value.map(Into::into),
-            ..Default::default()
-        };
-        let item = |topic, partition, records| {
-            let partition = PartitionIndex(partition);
-            let place = Place { topic, partition };
-            let item = v1::ProduceItem {
-                partition: Some(named(place)),
-                payload: Some(v1::produce_item::Payload::Records(v1::Records { records })),
-            };
-            (place, item)
-        };
-        let mut items = Vec::from_iter((0..PARTITIONS).zip(0..).map(|(at, partition)| {
-            let records = order.values(at).map(|value| record(None, Some(value)));
-            item(topic, partition, records.collect())
-        }));
-        let row = record(Some(order.round.key()), order.value());
-        items.push(item(table, key_partition(&order), vec![row]));
-        for (slot, outcome) in router.produce(items).await.into_iter().enumerate() {
-            let number = order.round.number;
-            match outcome {
-                Ok(ack) => say_acked(&order, slot, Some(ack.base_offset)),
-                Err(it) if it.definite => println!("refused {number} {slot} {}", it.reason),
-                Err(it) => println!("failed {number} {slot} {}", it.reason),
-            }
-        }
-    }
+    write_plain(router, &mut orders).await;
     Ok(())
 }
 
-async fn write(client: &Client, mut orders: Receiver<Order>) -> Result<()> {
+fn topic_names(orders: &Orders) -> Result<TopicNames> {
+    let mut names = TopicNames::new();
+    names.insert(orders.topic, setting("TOPIC")?);
+    names.insert(orders.table, setting("TABLE")?);
+    Ok(names)
+}
+
+async fn write(client: &Client, mut orders: Orders) -> Result<()> {
     let producer = client.producer().build()?;
-    let (topic, table) = (setting("TOPIC")?, setting("TABLE")?);
+    let topics = topic_names(&orders)?;
     println!("ready");
-    while let Some(order) = orders.recv().await {
-        for (slot, partition) in (0..PARTITIONS).zip(0..) {
-            let sent = producer.send_batch(&topic, partition, batch(&order, slot)?);
-            tokio::spawn(answer(order, slot, sent.await));
-        }
-        let (key, value) = (order.round.key(), order.value());
-        let sent = producer.send(row(&table, &order, &key, value.as_deref()));
-        tokio::spawn(answer(order, TABLE, sent.await));
-    }
-    Ok(())
+    Ok(client_writer::write(producer, &topics, &mut orders).await?)
 }
 
-async fn transact(client: &Client, mut orders: Receiver<Order>) -> Result<()> {
+async fn transact(client: &Client, mut orders: Orders) -> Result<()> {
     let producer = client.producer().transaction_timeout(TRANSACTION_TIMEOUT);
     let producer = producer.transactional(&setting("NAME")?).await?;
-    let (topic, table) = (setting("TOPIC")?, setting("TABLE")?);
+    let topics = topic_names(&orders)?;
     println!("ready");
-    while let Some(order) = orders.recv().await {
+    while let Some(order) = orders.received.recv().await {
         let transaction = producer.transaction().await?;
-        let mut answers = Vec::new();
-        for (slot, partition) in (0..PARTITIONS).zip(0..) {
-            let sent = transaction.send_batch(&topic, partition, batch(&order, slot)?);
-            answers.push(answer(order, slot, sent.await));
-        }
-        let (key, value) = (order.round.key(), order.value());
-        let sent = transaction.send(row(&table, &order, &key, value.as_deref()));
-        answers.push(answer(order, TABLE, sent.await));
-        join_all(answers).await;
+        client_writer::write_in(&transaction, &topics, orders.writes(&order)).await;
         tokio::time::sleep(OPEN).await;
-        let end = match order.round.aborts() {
-            true => transaction.abort().await.map(|()| "aborted"),
-            false => transaction.commit().await.map(|()| "committed"),
+        let end = if order.round.aborts() {
+            transaction.abort().await.map(|()| "aborted")
+        } else {
+            transaction.commit().await.map(|()| "committed")
         };
         match end {
             Err(Error::Aborted(_)) => println!("aborted {}", order.round.number),
@@ -176,52 +144,14 @@ async fn transact(client: &Client, mut orders: Receiver<Order>) -> Result<()> {
     Ok(())
 }
 
-fn batch(order: &Order, partition: usize) -> Result<BatchBuilder> {
-    let (mut batch, timestamp_ms) = (BatchBuilder::new(), now_ms());
-    for value in order.values(partition) {
-        batch.append(&NewRecord {
-            timestamp_ms,
-            key: None,
-            value: Some(value.as_bytes()),
-            headers: &[],
-        })?;
-    }
-    Ok(batch)
-}
-
-fn row<'a>(table: &'a str, order: &Order, key: &'a str, value: Option<&'a str>) -> Record<'a> {
-    let record = Record::to(table).partition(key_partition(order)).key(key);
-    value.into_iter().fold(record, Record::value)
-}
-
-fn key_partition(order: &Order) -> u32 {
-    u32::try_from(order.round.key_partition()).expect("there are few")
-}
-
-async fn answer(order: Order, slot: usize, sent: Result<Delivery, Error>) {
-    let number = order.round.number;
-    match async { sent?.await }.await {
-        Ok(stored) => say_acked(&order, slot, stored.known_offset()),
-        Err(it) if it.is_definite() => println!("refused {number} {slot} {}", it.reason().name()),
-        Err(it) => println!("failed {number} {slot} {}", it.reason().name()),
-    }
-}
-
-fn say_acked(order: &Order, slot: usize, first: Option<u64>) {
-    let count = if slot == TABLE { 1 } else { order.size };
-    let offsets = first.map(|first| format!("{first} {}", first + count - 1));
-    let offsets = offsets.as_deref().unwrap_or("-1 -1");
-    println!("acked {} {slot} {offsets}", order.round.number);
-}
-
 /// The run that a member is reading.
 struct Reading {
     member: u32,
     run: Mutex<Option<Run>>,
 }
 
-impl Reading {
-    fn note(&self, record: &ConsumedRecord) -> Result<()> {
+impl Observer for Reading {
+    fn receive(&self, record: ConsumedRecord) -> Result<()> {
         let value = record.value.as_deref().unwrap_or_default();
         let next = Run::parse(record.partition as usize, record.offset, 1, value);
         let next = next.with_context(|| format!("no writer sends {record:?}"))?;
@@ -232,10 +162,12 @@ impl Reading {
         Ok(())
     }
 
-    fn report(&self) {
+    fn flush(&self) {
         self.say(self.run.lock().expect("nobody panics with it").take());
     }
+}
 
+impl Reading {
     fn say(&self, run: Option<Run>) {
         if let Some(run) = run {
             let (member, value) = (self.member, run.value());
@@ -249,26 +181,20 @@ async fn read(client: &Client, member: u32) -> Result<()> {
     let run = Mutex::default();
     let reading = Arc::new(Reading { member, run });
     let listener = Arc::clone(&reading);
-    let mut consumer = (client.consumer().group(&setting("NAME")?))
+    let consumer = (client.consumer().group(&setting("NAME")?))
         .topics([setting("TOPIC")?])
         .client_id(&format!("member-{member}"))
         .session_timeout(SESSION)
         .auto_commit(COMMIT_INTERVAL)
         .on_rebalance(move |rebalance, _| {
-            listener.report();
+            listener.flush();
             if let Rebalance::Assigned(partitions) = rebalance {
                 (partitions.iter()).for_each(|it| println!("assigned {member} {}", it.partition));
             }
         })
         .build()
         .await?;
-    loop {
-        reading.note(&consumer.recv().await?)?;
-        while let Some(record) = consumer.try_recv()? {
-            reading.note(&record)?;
-        }
-        reading.report();
-    }
+    follow(consumer.boxed(), &*reading).await
 }
 
 /// Sums up each partition's records. They pass through a topic of the app on their way.

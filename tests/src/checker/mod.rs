@@ -97,6 +97,16 @@ pub struct Summary {
     pub final_records: u64,
 }
 
+impl Summary {
+    /// # Panics
+    /// Unless every record that was sent is acknowledged, and the logs hold just those records.
+    #[track_caller]
+    pub fn assert_all_delivered(&self) {
+        assert_eq!(self.unknown + self.refused, 0, "deliveries failed: {self}");
+        assert_eq!(self.acked, self.final_records, "{self}");
+    }
+}
+
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

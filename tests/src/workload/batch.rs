@@ -1,47 +1,17 @@
-//! Batches of stamped records.
+//! Writes in the forms of the protocol.
 
-use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, ProducerStamp};
 use highwater_proto::{ProducerEpoch, ProducerId, Sequence, v1};
-use rand::Rng;
 
-use super::Sizes;
 use super::api::named;
-use crate::stamp::{Parts, Place, Stamp};
+use super::source::{Encoding, NO_TIMESTAMP, Write};
+use crate::stamp::{Parts, Place};
 
-/// The records of a writer with these sequences, sized at random.
-pub(super) fn records(
-    place: Place,
-    writer: u32,
-    sequences: Range<u64>,
-    sizes: Sizes,
-    random: &mut impl Rng,
-) -> Vec<Parts> {
-    sequences
-        .map(|sequence| {
-            let stamp = Stamp {
-                writer,
-                sequence,
-                place,
-            };
-            let filler_bytes = random.random_range(0..=sizes.max_filler_bytes);
-            stamp.to_parts(now_ms(), filler_bytes)
-        })
-        .collect()
-}
-
-/// The records as a record batch with any codec.
-pub(super) fn encoded(
-    records: &[Parts],
-    producer: Option<ProducerStamp>,
-    random: &mut impl Rng,
-) -> Bytes {
-    // Most are not compressed, because that is slow in a debug build.
-    let codec = Compression::ALL.get(random.random_range(0..4 * Compression::ALL.len()));
-    let codec = codec.copied().unwrap_or(Compression::None);
+/// An unfinished batch of the records.
+pub(super) fn builder(records: &[Parts]) -> BatchBuilder {
     let mut builder = BatchBuilder::new();
     for parts in records {
         let record = NewRecord {
@@ -52,7 +22,25 @@ pub(super) fn encoded(
         };
         builder.append(&record).expect("records of one moment");
     }
-    builder.finish(codec, producer).expect("small batches")
+    builder
+}
+
+/// A write as a record batch.
+pub(super) fn encoded(write: &Write, producer: Option<ProducerStamp>) -> Bytes {
+    let codec = match write.encoding {
+        Encoding::Records => Compression::None,
+        Encoding::Batch(codec) => codec,
+    };
+    let batch = builder(&write.records).finish(codec, producer);
+    batch.expect("small batches")
+}
+
+/// A write without a producer identity, in its encoding.
+pub(super) fn item_of(write: &Write) -> v1::ProduceItem {
+    match write.encoding {
+        Encoding::Records => plain_item(write.place, write.records.clone()),
+        Encoding::Batch(_) => item(write.place, encoded(write, None)),
+    }
 }
 
 /// A finished batch for a partition.
@@ -64,7 +52,7 @@ pub(super) fn item(place: Place, batch: Bytes) -> v1::ProduceItem {
 }
 
 /// Plain records for a partition, of which the broker makes a batch.
-pub(super) fn plain_item(place: Place, records: Vec<Parts>) -> v1::ProduceItem {
+fn plain_item(place: Place, records: Vec<Parts>) -> v1::ProduceItem {
     let records = records
         .into_iter()
         .map(|parts| v1::Record {
@@ -78,7 +66,7 @@ pub(super) fn plain_item(place: Place, records: Vec<Parts>) -> v1::ProduceItem {
                     value: header.value,
                 })
                 .collect(),
-            timestamp_ms: Some(parts.timestamp_ms),
+            timestamp_ms: Some(parts.timestamp_ms).filter(|time| *time != NO_TIMESTAMP),
             offset: 0,
         })
         .collect();

@@ -1,26 +1,31 @@
-//! Load: writers and readers that keep going whatever happens to the broker, and write down what
-//! they see.
+//! The load generator: writers and readers that keep going whatever happens to the brokers, and
+//! record what they see.
 //!
-//! Writers are of four kinds, unary or streaming, plain or idempotent. A plain writer sends each
-//! batch once and takes any failure as final; an idempotent one sends the same batch, with the same
-//! sequences, until it knows what became of it. Readers follow from the first offset on, by long
-//! polls or by subscription.
+//! A writer sends what a [`source::Source`] gives it, and reports the outcome of each write. There
+//! are two sources. A [`Load`] runs in a test's process, generates random stamped records and keeps
+//! a [`History`]. The ordeal's client processes run the same writers on the rounds that the ordeal
+//! orders from clients in all languages, and print the outcomes.
 //!
-//! Writers hurry while a test waits for what they write and a little longer, so that what it does
-//! next meets them in full swing. At other times they pause after each request, and leave the
-//! processor to the brokers.
+//! Writers on the bare protocol are unary or streaming, plain or idempotent. A plain writer sends
+//! each batch once and takes any failure as final; an idempotent one sends the same batch, with the
+//! same sequences, until it knows what became of it. Readers follow from the first offset on, by
+//! long polls or by subscription. They all use [`api`], so that a bug of the client crate cannot
+//! hide one of the broker. [`client_writer`] and [`client_reader`] use the client crate.
 //!
-//! [`api`] speaks the protocol without the client crate, so that a bug of the client cannot hide
-//! one of the broker.
+//! The writers of a [`Load`] follow a [`Pace`].
 
 pub mod api;
 mod batch;
-pub mod client_run;
+pub mod client_reader;
+pub mod client_writer;
+mod generator;
 #[cfg(test)]
 mod model_broker;
+mod pace;
 mod page;
 mod reader;
 pub mod router;
+pub mod source;
 mod stream_writer;
 mod unary_writer;
 
@@ -30,6 +35,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use highwater_client::{Client, Compression};
 use highwater_kit::PATIENCE;
 use highwater_proto::{Offset, PartitionIndex, TopicId, v1};
 use tokio::runtime::Handle;
@@ -41,16 +47,17 @@ use crate::history::{History, Ledger, ReadOutcome};
 use crate::stamp::Place;
 use api::Failure;
 pub use batch::now_ms;
+use client_reader::WholeTopicReader;
+use client_writer::TopicNames;
+use generator::Generator;
+pub use pace::Pace;
 use page::read_page;
 pub use reader::ReaderKind;
 use router::Router;
+pub use unary_writer::write_plain;
 
 /// Pause of a client whose request failed.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Pause of a writer after a request, unless it hurries.
-const PACE: Duration = Duration::from_millis(500);
-/// How long writers hurry on when a test has what it waited for.
-const SWING: Duration = Duration::from_millis(200);
 /// How long stopped writers keep trying to learn the outcome of their batches.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the last reader takes empty answers: it gets them while a slow bucket is asked.
@@ -90,6 +97,14 @@ pub struct Sizes {
     pub max_filler_bytes: usize,
 }
 
+impl Sizes {
+    /// One record at a time, so that the client crate's producer fills the batches.
+    pub const SINGLE_RECORDS: Self = Self {
+        max_batch_records: 1,
+        max_filler_bytes: 200,
+    };
+}
+
 impl Default for Sizes {
     fn default() -> Self {
         Self {
@@ -107,7 +122,7 @@ struct Shared {
     sizes: Sizes,
     history: Arc<History>,
     stop: watch::Receiver<bool>,
-    hurry_until: watch::Sender<Instant>,
+    pace: Pace,
     notes: Mutex<Notes>,
 }
 
@@ -121,8 +136,9 @@ struct Notes {
 }
 
 impl Shared {
+    /// Whether the load has finished or was dropped.
     fn is_stopped(&self) -> bool {
-        *self.stop.borrow()
+        *self.stop.borrow() || self.stop.has_changed().is_err()
     }
 
     /// The partitions in groups that have one leader each whatever happens: with one broker it is
@@ -136,16 +152,10 @@ impl Shared {
 
     /// Waits until a writer whose last request was at `last` may send the next.
     async fn next_turn(&self, last: Instant) {
-        let mut until = self.hurry_until.subscribe();
         tokio::select! {
-            _ = until.wait_for(|until| Instant::now() < *until) => {}
-            () = tokio::time::sleep_until((last + PACE).into()) => {}
+            () = self.pace.next_turn(last) => {}
             () = self.stopped() => {}
         }
-    }
-
-    fn hurry_for(&self, time: Duration) {
-        self.hurry_until.send_replace(Instant::now() + time);
     }
 
     async fn stopped(&self) {
@@ -155,8 +165,12 @@ impl Shared {
     }
 
     fn failed(&self, failure: &Failure) {
+        self.count_failure(&failure.reason);
+    }
+
+    fn count_failure(&self, reason: &str) {
         let mut notes = self.notes.lock().expect("nobody panics with the lock");
-        *notes.failures.entry(failure.reason.clone()).or_default() += 1;
+        *notes.failures.entry(reason.to_owned()).or_default() += 1;
     }
 
     fn surprise(&self, what: String) {
@@ -173,6 +187,7 @@ pub struct Load {
     runtime: Handle,
     writers: Vec<JoinHandle<()>>,
     readers: Vec<JoinHandle<()>>,
+    client_reader: Option<WholeTopicReader>,
     numbers: u32,
 }
 
@@ -185,48 +200,39 @@ impl Load {
         places: Vec<Place>,
         sizes: Sizes,
     ) -> Self {
-        Self::with_history(runtime, addresses, places, sizes, Arc::default())
-    }
-
-    /// A load that continues the history of another one.
-    #[must_use]
-    pub fn with_history(
-        runtime: &Handle,
-        addresses: Vec<SocketAddr>,
-        places: Vec<Place>,
-        sizes: Sizes,
-        history: Arc<History>,
-    ) -> Self {
         let (stop, stopped) = watch::channel(false);
-        let numbers = history.note(next_number);
         Self {
             shared: Arc::new(Shared {
                 addresses,
                 places,
                 sizes,
-                history,
+                history: Arc::default(),
                 stop: stopped,
-                hurry_until: watch::Sender::new(Instant::now()),
+                pace: Pace::default(),
                 notes: Mutex::default(),
             }),
             stop,
             runtime: runtime.clone(),
             writers: Vec::new(),
             readers: Vec::new(),
-            numbers,
+            client_reader: None,
+            numbers: 0,
         }
     }
 
     /// Starts a writer on all partitions of the load.
     #[must_use]
     pub fn writer(mut self, kind: WriterKind) -> Self {
-        let (number, shared) = (self.next_number(), self.shared.clone());
+        let number = self.next_number();
+        let shared = Arc::clone(&self.shared);
         self.writers.push(match kind {
-            WriterKind::UnaryPlain | WriterKind::UnaryIdempotent => {
-                let idempotent = kind == WriterKind::UnaryIdempotent;
-                self.runtime
-                    .spawn(unary_writer::run(shared, number, idempotent))
-            }
+            WriterKind::UnaryPlain => self.runtime.spawn(async move {
+                let mut generator = Generator::new(&shared, number, 0);
+                write_plain(Router::new(&shared.addresses), &mut generator).await;
+            }),
+            WriterKind::UnaryIdempotent => self
+                .runtime
+                .spawn(unary_writer::write_idempotent(shared, number)),
             WriterKind::StreamPlain | WriterKind::StreamIdempotent => {
                 let idempotent = kind == WriterKind::StreamIdempotent;
                 self.runtime
@@ -234,6 +240,40 @@ impl Load {
             }
         });
         self
+    }
+
+    /// Starts a producer and a consumer of the client crate. All partitions of the load must belong
+    /// to `topic`. [`Load::finish`] checks that the consumer received exactly their logs. Blocks.
+    ///
+    /// # Errors
+    /// When no broker can be reached.
+    pub fn client_crate(mut self, topic: &str) -> Result<Self> {
+        let number = self.next_number();
+        let shared = Arc::clone(&self.shared);
+        let addresses: Vec<_> = shared.addresses.iter().map(ToString::to_string).collect();
+        let client = self
+            .runtime
+            .block_on(Client::connect(&addresses.join(",")))?;
+        let producer = {
+            let _context = self.runtime.enter();
+            client
+                .producer()
+                .linger(Duration::from_millis(2))
+                .batch_bytes(2_000)
+                .compression(Compression::Lz4)
+                .build()?
+        };
+        let reader = WholeTopicReader::start(&self.runtime, &shared.places, &client, topic);
+        self.client_reader = Some(reader);
+        let mut topics = TopicNames::new();
+        topics.insert(shared.places[0].topic, topic.to_owned());
+        self.writers.push(self.runtime.spawn(async move {
+            let mut generator = Generator::new(&shared, number, 0);
+            if let Err(error) = client_writer::write(producer, &topics, &mut generator).await {
+                shared.surprise(format!("writer {number}: {error}"));
+            }
+        }));
+        Ok(self)
     }
 
     /// Starts a reader that follows all partitions of the load.
@@ -281,21 +321,47 @@ impl Load {
         })
     }
 
+    /// Waits until each partition has acknowledged `records` more than were sent to it so far. So
+    /// each partition has a leader, and its writers have found it. Only for writers that deliver
+    /// every record. Blocks.
+    ///
+    /// # Errors
+    /// When that takes longer than [`PATIENCE`].
+    pub fn wait_for_deliveries(&self, records: u64) -> Result<()> {
+        let mut wanted = BTreeMap::new();
+        for place in &self.shared.places {
+            wanted.insert(*place, records);
+        }
+        self.history().note(|ledger| {
+            for send in &ledger.sends {
+                *wanted.entry(send.place).or_default() += send.record_count();
+            }
+        });
+        let what = format!("{records} new records in each partition");
+        self.wait_for(&what, |ledger| {
+            let mut wanted = wanted.iter();
+            wanted.all(|(place, count)| ledger.acked_records_of(*place) >= *count)
+        })
+    }
+
     /// Waits until the history fulfils a condition. Blocks.
     ///
     /// # Errors
     /// When it does not within [`PATIENCE`].
     pub fn wait_for(&self, what: &str, condition: impl FnMut(&Ledger) -> bool) -> Result<()> {
         let deadline = Instant::now() + PATIENCE;
-        self.shared.hurry_for(PATIENCE);
-        let waited = self.history().wait_for(what, deadline, condition);
-        self.hurry();
+        let waited = self.hurry_during(|| self.history().wait_for(what, deadline, condition));
         waited.map_err(|error| error.context(format!("failures so far: {:?}", self.failures())))
     }
 
     /// Has writers hurry for a moment, as they do while [`Load::wait_for`] waits.
     pub fn hurry(&self) {
-        self.shared.hurry_for(SWING);
+        self.shared.pace.hurry();
+    }
+
+    /// Has writers hurry during a fault that takes a while, such as an orderly stop.
+    pub fn hurry_during<T>(&self, action: impl FnOnce() -> T) -> T {
+        self.shared.pace.hurry_during(action)
     }
 
     /// Stops the clients, waits until writers know what became of what they sent, and reads every
@@ -324,15 +390,15 @@ impl Load {
         };
         ensure!(surprises.is_empty(), "surprises: {surprises:#?}");
         self.runtime.block_on(router.ask_everybody());
-        let history = &self.shared.history;
-        self.shared
-            .places
-            .iter()
-            .map(|place| {
-                self.runtime
-                    .block_on(read_all(&mut router, *place, history))
-            })
-            .collect()
+        let mut finals = Vec::new();
+        for place in &self.shared.places {
+            let reading = read_all(&mut router, *place, &self.shared.history);
+            finals.push(self.runtime.block_on(reading)?);
+        }
+        if let Some(reader) = self.client_reader {
+            self.runtime.block_on(reader.compare_with(&finals))?;
+        }
+        Ok(finals)
     }
 
     /// Finishes, and judges what the clients saw. Blocks.
@@ -345,17 +411,6 @@ impl Load {
         let finals = self.finish().expect("the load finishes");
         (judge(&history, &finals, circumstances), finals)
     }
-}
-
-/// One above the highest number of any client so far.
-fn next_number(ledger: &mut Ledger) -> u32 {
-    let writers = ledger.sends.iter().map(|send| send.writer);
-    let readers = ledger.reads.iter().map(|read| read.reader);
-    writers
-        .chain(readers)
-        .filter(|number| *number != AUDITOR)
-        .max()
-        .unwrap_or(0)
 }
 
 /// The partitions of a topic.

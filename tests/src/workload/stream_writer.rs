@@ -6,19 +6,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::join_all;
 use highwater_proto::{ProducerEpoch, ProducerId, Reason, v1};
-use rand::rngs::StdRng;
-use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::api::{CALL_TIMEOUT, Failure};
+use super::generator::Generator;
 use super::router::{Router, ack_of};
-use super::unary_writer::{acked, failed, init_producer};
+use super::source::{Recorder, Source as _};
+use super::unary_writer::{final_outcome, init_producer};
 use super::{RESOLVE_TIMEOUT, RETRY_PAUSE, Shared, batch};
-use crate::history::{SendId, SendOutcome, Session};
+use crate::history::SendOutcome;
 use crate::stamp::Place;
 
 /// Batches of one partition in flight: five, as in Kafka's clients.
@@ -35,19 +34,17 @@ pub(super) async fn run(shared: Arc<Shared>, number: u32, idempotent: bool) {
     } else {
         None
     };
-    let streams = shared.groups().into_iter().zip(0..).map(|(places, seed)| {
+    let streams = shared.groups().into_iter().zip(0..).map(|(places, part)| {
         let writer = Writer {
             router: router.clone(),
-            random: StdRng::seed_from_u64(u64::from(number) << 32 | seed),
+            generator: Generator::new(&shared, number, part),
             in_flight: places
                 .into_iter()
                 .map(|place| (place, VecDeque::new()))
                 .collect(),
-            sequences: BTreeMap::new(),
             shared: Arc::clone(&shared),
             number,
             producer,
-            session: 0,
             correlation: 0,
         };
         writer.write()
@@ -59,20 +56,17 @@ pub(super) async fn run(shared: Arc<Shared>, number: u32, idempotent: bool) {
 struct Writer {
     shared: Arc<Shared>,
     router: Router,
-    random: StdRng,
+    generator: Generator,
     number: u32,
     /// Present in an idempotent writer.
     producer: Option<(ProducerId, ProducerEpoch)>,
-    /// Grows with each stream of a plain writer: only within one stream are its batches in order.
-    session: u64,
     correlation: u64,
-    sequences: BTreeMap<Place, u64>,
     /// Batches whose fate is not known, in the order in which they were first sent.
     in_flight: BTreeMap<Place, VecDeque<InFlight>>,
 }
 
 struct InFlight {
-    id: SendId,
+    recorder: Recorder,
     correlation: u64,
     bytes: Bytes,
 }
@@ -102,7 +96,8 @@ impl Writer {
             }
             if self.producer.is_none() {
                 self.abandon("the stream ended");
-                self.session += 1;
+                // Batches of a plain writer are in order only within one stream.
+                self.generator.begin_session();
             }
         }
         self.abandon("never settled");
@@ -168,23 +163,19 @@ impl Writer {
                 self.surprise(format!("an outcome for {place} overtook {at} others"));
             }
             let result = ack_of(outcome.outcome.expect("an outcome"));
-            let settled = match result {
-                Ok(ack) => acked(&ack),
-                Err(failure) => {
-                    self.shared.failed(&failure);
-                    if self.producer.is_some() {
-                        if !failure.retriable {
-                            self.surprise(format!("{}: {}", failure.reason, failure.message));
-                        }
-                        return Next::StartOver;
+            if let Err(failure) = &result {
+                if self.producer.is_some() {
+                    self.shared.failed(failure);
+                    if !failure.retriable {
+                        self.surprise(format!("{}: {}", failure.reason, failure.message));
                     }
-                    over |= failure.is(Reason::NotLeaderOrFollower);
-                    failed(&failure)
+                    return Next::StartOver;
                 }
-            };
+                over |= failure.is(Reason::NotLeaderOrFollower);
+            }
             let queue = self.in_flight.get_mut(&place).expect("just found");
             let batch = queue.remove(at).expect("just found");
-            self.end(batch.id, settled);
+            (batch.recorder)(final_outcome(&result));
         }
         if over { Next::StartOver } else { Next::GoOn }
     }
@@ -207,11 +198,7 @@ impl Writer {
 
     /// New batches for some of the partitions with room.
     fn next_request(&mut self, open: &[Place]) -> v1::ProduceStreamRequest {
-        let count = self.random.random_range(1..=open.len());
-        let places: Vec<_> = open
-            .choose_multiple(&mut self.random, count)
-            .copied()
-            .collect();
+        let places = self.generator.choose(open, open.len());
         let items = places
             .into_iter()
             .map(|place| self.next_item(place))
@@ -220,25 +207,12 @@ impl Writer {
     }
 
     fn next_item(&mut self, place: Place) -> v1::ProduceStreamItem {
-        let sizes = self.shared.sizes;
-        let records = self.random.random_range(1..=sizes.max_batch_records);
-        let next = self.sequences.entry(place).or_default();
-        let range = *next..*next + records;
-        *next = range.end;
-        let (number, session, sequences) = (self.number, Session(self.session), range.clone());
-        let id = self
-            .shared
-            .history
-            .note(|ledger| ledger.begin_send(place, number, session, sequences));
-        let stamp = self
-            .producer
-            .map(|producer| batch::producer_stamp(producer, range.start));
-        let records = batch::records(place, number, range, sizes, &mut self.random);
+        let (bytes, recorder) = self.generator.next_batch(place, self.producer);
         self.correlation += 1;
         let batch = InFlight {
-            id,
+            recorder,
             correlation: self.correlation,
-            bytes: batch::encoded(&records, stamp, &mut self.random),
+            bytes,
         };
         let item = batch.item(place);
         self.in_flight.entry(place).or_default().push_back(batch);
@@ -258,9 +232,7 @@ impl Writer {
     fn abandon(&mut self, reason: &str) {
         for batch in self.in_flight.values_mut().flat_map(std::mem::take) {
             let reason = reason.to_owned();
-            self.shared
-                .history
-                .note(|ledger| ledger.end_send(batch.id, SendOutcome::Unknown { reason }));
+            (batch.recorder)(SendOutcome::Unknown { reason });
         }
     }
 
@@ -274,12 +246,6 @@ impl Writer {
 
     fn is_idle(&self) -> bool {
         self.in_flight.values().all(VecDeque::is_empty)
-    }
-
-    fn end(&self, id: SendId, outcome: SendOutcome) {
-        self.shared
-            .history
-            .note(|ledger| ledger.end_send(id, outcome));
     }
 
     fn surprise(&self, what: String) {

@@ -167,15 +167,16 @@ fn deleting_a_topic_makes_room_on_a_full_disk() {
     .writer(WriterKind::UnaryPlain)
     .writer(WriterKind::UnaryPlain);
     wait_for_refusal(&filler);
-    drop(filler);
     let load = scene.load(kept).everything();
     load.wait_for("a refusal of the other topic too", |ledger| {
+        filler.hurry();
         ledger
             .sends
             .iter()
             .any(|send| matches!(send.outcome, Some((_, SendOutcome::Refused { .. }))))
     })
     .unwrap();
+    drop(filler);
     // To the last byte: what a delete needs is set aside.
     let _ballast = disk.fill(0);
     scene.call(|| scene.api.delete_topic("doomed")).unwrap();

@@ -13,16 +13,16 @@ use std::path::Path;
 use highwater_client::NewTopic;
 use highwater_kit::{eventually, until};
 use highwater_proto::Reason;
-use highwater_tests::checker::{Circumstances, judge};
-use highwater_tests::workload::client_run::ClientRun;
+use highwater_tests::checker::Circumstances;
+use highwater_tests::workload::{Load, Sizes};
 use readers::Readers;
 use scene::{Scene, Version};
 use wanderer::Wanderer;
 
 const TOPIC: &str = "orders";
 const PARTITIONS: u32 = 4;
-/// More than the producer has on its way: every partition has its leader again.
-const RECORDS: u64 = 2_500;
+/// New records for each partition before and during each broker's absence.
+const RECORDS: u64 = 300;
 
 /// Brokers that run the release; `None` if its programs are not there.
 fn released_cluster() -> Option<Scene> {
@@ -41,19 +41,25 @@ fn a_rolling_upgrade_and_a_rolling_downgrade_lose_nothing() {
         return;
     };
     let places = scene.topic(TOPIC, PARTITIONS);
-    let runtime = scene.runtime.clone();
-    let run = ClientRun::start(&runtime, scene.cluster.addresses(), TOPIC, places).unwrap();
+    let addresses = scene.cluster.addresses();
+    let load = Load::new(
+        scene.runtime.handle(),
+        addresses,
+        places,
+        Sizes::SINGLE_RECORDS,
+    );
+    let load = load.client_crate(TOPIC).unwrap();
     let mut readers = Readers::start(&scene);
     let wanderer = Wanderer::new(&scene);
     assert_eq!(scene.feature_level(), 1);
 
     for version in [Version::Today, Version::Released] {
         for number in scene.cluster.numbers() {
-            run.wait_for_acks(RECORDS).unwrap();
-            scene.cluster.terminate(number).unwrap();
-            run.wait_for_acks(RECORDS).unwrap();
+            load.wait_for_deliveries(RECORDS).unwrap();
+            load.hurry_during(|| scene.cluster.terminate(number).unwrap());
+            load.wait_for_deliveries(RECORDS).unwrap();
             scene.start(number, version);
-            readers.catch_up(run.history().note(|ledger| ledger.acked_records()));
+            readers.catch_up(load.history().note(|ledger| ledger.acked_records()));
             wanderer.send_to(number);
             wanderer.assert_arrives_at(number);
             // The controller's current leader writes what the others must understand.
@@ -65,11 +71,9 @@ fn a_rolling_upgrade_and_a_rolling_downgrade_lose_nothing() {
         }
     }
 
-    run.wait_for_acks(RECORDS).unwrap();
-    let (history, finals) = run.finish().unwrap();
-    let summary = judge(&history, &finals, &Circumstances::default());
-    assert_eq!(summary.unknown, 0, "every record was delivered: {summary}");
-    assert_eq!(summary.acked, summary.final_records, "{summary}");
+    load.wait_for_deliveries(RECORDS).unwrap();
+    let (summary, finals) = load.judge(&Circumstances::default());
+    summary.assert_all_delivered();
 
     readers.catch_up(summary.final_records);
     readers.leave();
