@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use highwater_client::Client;
 use highwater_client::schemas::{Compatibility, Definition, Format, SchemaId, Settings, Version};
 use highwater_kit::{wait_for, wait_until};
+use highwater_tests::workload::Pace;
 
 use crate::cluster::scene::{BROKERS, Scene, rounds};
 
@@ -19,9 +21,16 @@ fn schema(number: u32) -> Definition {
 }
 
 /// Registers at `here`, and at once looks `there`. Two racers try each schema.
-async fn race(racer: u32, [here, there]: [Client; 2], answers: Answers, stop: Arc<AtomicBool>) {
+async fn race(
+    racer: u32,
+    [here, there]: [Client; 2],
+    answers: Answers,
+    pace: Arc<Pace>,
+    stop: Arc<AtomicBool>,
+) {
     for round in 0.. {
         let (number, subject) = (1 + round * BROKERS + racer / 2, format!("s{}", round % 5));
+        pace.next_turn(Instant::now()).await;
         if stop.load(Ordering::SeqCst) {
             return;
         }
@@ -66,18 +75,21 @@ fn registrations_race_at_all_brokers_under_kills_and_no_id_names_two_schemas() {
         .block_on(schemas.alter_settings(None, unchecked, &[], false)))
     .unwrap();
     let (answers, stop) = (Answers::default(), Arc::new(AtomicBool::new(false)));
+    let pace = Arc::new(Pace::default());
     let racers = Vec::from_iter((0..2 * BROKERS).map(|racer| {
         let clients = [pinned(&scene, racer), pinned(&scene, racer + 1)];
         (scene.runtime).spawn(race(
             racer,
             clients,
             Arc::clone(&answers),
+            Arc::clone(&pace),
             Arc::clone(&stop),
         ))
     }));
     let wait_for_more = || {
         let wanted = answers.lock().unwrap().len() + 30;
-        wait_until("registrations", || answers.lock().unwrap().len() >= wanted);
+        let has_enough = || answers.lock().unwrap().len() >= wanted;
+        pace.hurry_during(|| wait_until("registrations", has_enough));
     };
     for victim in (0..rounds(BROKERS)).map(|round| 1 + round % BROKERS) {
         wait_for_more();
