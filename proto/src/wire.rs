@@ -101,3 +101,24 @@ pub mod newtype {
         Ok(field.into())
     }
 }
+
+/// An adapter for a partition that its message holds in two fields: the topic id and the number.
+pub mod flat_partition {
+    use bytes::Bytes;
+
+    use super::Wire;
+    use crate::{PartitionIndex, TopicId, TopicIdPartition};
+
+    /// Returns both fields.
+    pub fn encode(partition: &TopicIdPartition) -> (Bytes, u32) {
+        (partition.topic.encode(), partition.index.0)
+    }
+
+    /// Fails if the topic id does not have 16 bytes.
+    pub fn decode(topic_id: Bytes, index: u32) -> Result<TopicIdPartition, String> {
+        Ok(TopicIdPartition {
+            topic: TopicId::decode(topic_id)?,
+            index: PartitionIndex(index),
+        })
+    }
+}

@@ -19,6 +19,8 @@ use highwater_storage::{LazySnapshot, Offset, RaftIndex, Term};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timestamp(pub i64);
 
+highwater_proto::wire::integers!(Timestamp(i64));
+
 /// How long a successful clock check stays valid. The clock may be changed while a command waits
 /// for its shard.
 const TRUSTED_FOR_MS: u64 = 60_000;

@@ -126,7 +126,7 @@ impl Group {
                         self.convert(Kind::Consumer(Default::default()), change)?
                     }
                 }
-                if let ConsumerChange::HeldSet { held, .. } = own {
+                if let ConsumerChange::HeldSet(_, held) = own {
                     self.epoch = self.epoch.max(held.epoch);
                 }
             }

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::Wire;
 use highwater_proto::{TopicId, TopicIdPartition};
 
 use super::command::CommitItem;
@@ -31,14 +33,18 @@ pub(super) struct Offsets {
     bytes: usize,
 }
 
-impl FromIterator<(TopicIdPartition, CommittedOffset)> for Offsets {
-    fn from_iter<T: IntoIterator<Item = (TopicIdPartition, CommittedOffset)>>(offsets: T) -> Self {
-        let by_partition: BTreeMap<_, _> = offsets.into_iter().collect();
+impl Wire<Vec<wire::KeptOffset>> for Offsets {
+    fn encode(&self) -> Vec<wire::KeptOffset> {
+        self.by_partition.encode()
+    }
+
+    fn decode(offsets: Vec<wire::KeptOffset>) -> Result<Self, String> {
+        let by_partition: BTreeMap<TopicIdPartition, CommittedOffset> = Wire::decode(offsets)?;
         let sizes = by_partition.values().map(CommittedOffset::size);
-        Self {
+        Ok(Self {
             bytes: sizes.sum(),
             by_partition: Arc::new(by_partition),
-        }
+        })
     }
 }
 

@@ -8,9 +8,7 @@ use highwater_proto::wire::Wire;
 use prost::Message;
 
 use super::group::{Epoch, Group, Kind};
-use super::offsets::Offsets;
 use super::state::{Entry, State};
-use super::wire::{decode_committed, encode_committed, seen_topics};
 use super::{consumer, share};
 
 /// The version that this program writes.
@@ -56,11 +54,11 @@ fn encode_group((id, entry): (&Arc<str>, &Entry)) -> wire::CoordinatedGroup {
         epoch: Some(wire::GroupEpochSet {
             epoch: group.epoch.0,
             catalog_version: group.catalog_version,
-            topics: seen_topics::encode(&group.topics),
+            topics: group.topics.encode(),
         }),
         empty_since_ms: group.empty_since_ms,
         members,
-        offsets: entry.offsets.iter().map(encode_committed).collect(),
+        offsets: entry.offsets.encode(),
         classic,
         share,
     }
@@ -98,7 +96,6 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
 
 fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
     let epoch_set = wire.epoch.ok_or("it has no epoch")?;
-    let topics = seen_topics::decode(epoch_set.topics)?;
     let kind = match (wire.classic, wire.members.is_empty(), wire.share.is_empty()) {
         (None, _, true) => Kind::Consumer(consumer::wire::decode_group(wire.members)?),
         (Some(group), true, true) => Kind::Classic(Wire::decode(group)?),
@@ -108,14 +105,13 @@ fn decode_group(wire: wire::CoordinatedGroup) -> Result<Entry, String> {
     let group = Group {
         epoch: Epoch(epoch_set.epoch),
         catalog_version: epoch_set.catalog_version,
-        topics: Arc::new(topics),
+        topics: Wire::decode(epoch_set.topics)?,
         empty_since_ms: wire.empty_since_ms,
         kind,
     };
     group.check()?;
-    let offsets = wire.offsets.into_iter().map(decode_committed);
     Ok(Entry {
         group: Arc::new(group),
-        offsets: offsets.collect::<Result<Offsets, _>>()?,
+        offsets: Wire::decode(wire.offsets)?,
     })
 }

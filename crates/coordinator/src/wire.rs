@@ -1,12 +1,9 @@
 //! The events of a coordinator as bytes: the protobuf messages of `coordinator_events.proto`. Lists
 //! are sorted, so that equal events give equal bytes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::wire::{Wire, integers, variants};
-use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+use highwater_proto::wire::{Wire, flat_partition, integers, records, variants};
 use prost::Message;
 use wire::coordinator_event::Event as WireEvent;
 
@@ -14,7 +11,7 @@ use super::command::CommitItem;
 use super::event::{Change, Event};
 use super::group::Epoch;
 use super::offsets::CommittedOffset;
-use super::{consumer, transaction};
+use super::transaction;
 
 /// The format version of the events that this build writes and reads.
 pub(super) const VERSION: u32 = 1;
@@ -44,11 +41,7 @@ integers!(Epoch(u64));
 
 variants! {
     Change as WireEvent {
-        EpochSet {
-            epoch,
-            catalog_version,
-            topics with seen_topics
-        } as wire::GroupEpochSet => GroupEpochSet;
+        EpochSet { epoch, catalog_version, topics } as wire::GroupEpochSet => GroupEpochSet;
         OffsetsCommitted { at_ms, offsets } as wire::OffsetsCommitted;
         OffsetsRemoved(partitions with partition_list) as wire::OffsetsRemoved;
         OffsetsExpired { committed_until_ms } as wire::OffsetsExpired;
@@ -66,7 +59,7 @@ variants! {
 impl Wire<wire::CoordinatorEvent> for Event {
     fn encode(&self) -> wire::CoordinatorEvent {
         let event = match &self.change {
-            Change::Consumer(change) => Some(consumer::wire::encode_change(change)),
+            Change::Consumer(change) => change.encode(),
             Change::Transaction(change) => Some(transaction::wire::encode_change(change)),
             change => change.encode(),
         };
@@ -83,7 +76,7 @@ impl Wire<wire::CoordinatorEvent> for Event {
                 | WireEvent::MemberRemoved(_)
                 | WireEvent::MemberTargetSet(_)
                 | WireEvent::MemberHeldSet(_)),
-            ) => Change::Consumer(consumer::wire::decode_change(event)?),
+            ) => Change::Consumer(Wire::decode(Some(event))?),
             Some(
                 event @ (WireEvent::TransactionSet(_)
                 | WireEvent::OffsetsStaged(_)
@@ -99,116 +92,23 @@ impl Wire<wire::CoordinatorEvent> for Event {
     }
 }
 
-impl Wire<wire::KeptOffset> for CommitItem {
-    fn encode(&self) -> wire::KeptOffset {
-        wire::KeptOffset {
-            topic_id: self.partition.topic.encode(),
-            partition: self.partition.index.0,
-            offset: self.offset,
-            leader_epoch: self.leader_epoch,
-            metadata: self.metadata.clone(),
-            committed_at_ms: 0,
-        }
+records! {
+    CommitItem as wire::KeptOffset {
+        offset, leader_epoch, metadata;
+        (partition): (topic_id, partition) with flat_partition;
+        ignoring committed_at_ms
     }
-
-    fn decode(offset: wire::KeptOffset) -> Result<Self, String> {
-        Ok(Self {
-            partition: partition(&offset.topic_id, offset.partition)?,
-            offset: offset.offset,
-            leader_epoch: offset.leader_epoch,
-            metadata: offset.metadata,
-        })
-    }
-}
-
-/// Encodes a committed offset for a snapshot.
-pub(super) fn encode_committed(
-    (partition, offset): (&TopicIdPartition, &CommittedOffset),
-) -> wire::KeptOffset {
-    wire::KeptOffset {
-        topic_id: partition.topic.encode(),
-        partition: partition.index.0,
-        offset: offset.offset,
-        leader_epoch: offset.leader_epoch,
-        metadata: offset.metadata.clone(),
-        committed_at_ms: offset.committed_at_ms,
-    }
-}
-
-/// Decodes a committed offset from a snapshot.
-pub(super) fn decode_committed(
-    kept: wire::KeptOffset,
-) -> Result<(TopicIdPartition, CommittedOffset), String> {
-    let at_ms = kept.committed_at_ms;
-    let offset = CommitItem::decode(kept)?;
-    Ok((offset.partition, offset.committed(at_ms)))
-}
-
-pub(super) fn partition(topic: &[u8], index: u32) -> Result<TopicIdPartition, String> {
-    Ok(TopicIdPartition {
-        topic: decode_topic(topic)?,
-        index: PartitionIndex(index),
-    })
-}
-
-fn decode_topic(bytes: &[u8]) -> Result<TopicId, String> {
-    TopicId::from_slice(bytes).ok_or_else(|| format!("a topic id has {} bytes", bytes.len()))
-}
-
-/// A field adapter for a topic id, whose error names the topic id rather than any UUID.
-pub(super) mod topic_id {
-    use super::{Bytes, TopicId, Wire, decode_topic};
-
-    pub(crate) fn encode(id: &TopicId) -> Bytes {
-        id.encode()
-    }
-
-    pub(crate) fn decode(bytes: Bytes) -> Result<TopicId, String> {
-        decode_topic(&bytes)
-    }
-}
-
-/// A field adapter for a set of [`topic_id`]s.
-pub(super) mod topic_ids {
-    use super::{BTreeSet, Bytes, TopicId, Wire, topic_id};
-
-    pub(crate) fn encode(ids: &BTreeSet<TopicId>) -> Vec<Bytes> {
-        ids.encode()
-    }
-
-    pub(crate) fn decode(fields: Vec<Bytes>) -> Result<BTreeSet<TopicId>, String> {
-        let mut ids = BTreeSet::new();
-        for bytes in fields {
-            ids.insert(topic_id::decode(bytes)?);
-        }
-        Ok(ids)
-    }
-}
-
-/// A field adapter for the subscribed topics of a group, with their partition counts.
-pub(super) mod seen_topics {
-    use super::{BTreeMap, TopicId, topic_id, wire};
-
-    pub(crate) fn encode(topics: &BTreeMap<TopicId, u32>) -> Vec<wire::SeenTopic> {
-        let encode = |(id, partitions): (&TopicId, &u32)| wire::SeenTopic {
-            topic_id: topic_id::encode(id),
-            partitions: *partitions,
-        };
-        topics.iter().map(encode).collect()
-    }
-
-    pub(crate) fn decode(messages: Vec<wire::SeenTopic>) -> Result<BTreeMap<TopicId, u32>, String> {
-        let mut topics = BTreeMap::new();
-        for topic in messages {
-            topics.insert(topic_id::decode(topic.topic_id)?, topic.partitions);
-        }
-        Ok(topics)
+    CommittedOffset as wire::KeptOffset {
+        offset, leader_epoch, metadata, committed_at_ms;
+        ignoring topic_id, partition
     }
 }
 
 /// A field adapter for partitions. Consecutive partitions of the same topic share one message.
 mod partition_list {
-    use super::{TopicIdPartition, partition, topic_id, wire};
+    use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
+
+    use super::{Wire, wire};
 
     pub(super) fn encode<'a>(
         partitions: impl IntoIterator<Item = &'a TopicIdPartition>,
@@ -220,7 +120,7 @@ mod partition_list {
                     last.partitions.push(index.0);
                 }
                 _ => topics.push(wire::IndexesOfTopic {
-                    topic_id: topic_id::encode(topic),
+                    topic_id: topic.encode(),
                     partitions: vec![index.0],
                 }),
             }
@@ -232,9 +132,11 @@ mod partition_list {
         topics: Vec<wire::IndexesOfTopic>,
     ) -> Result<Vec<TopicIdPartition>, String> {
         let mut partitions = Vec::new();
-        for topic in topics {
-            for index in topic.partitions {
-                partitions.push(partition(&topic.topic_id, index)?);
+        for message in topics {
+            let topic = TopicId::decode(message.topic_id)?;
+            for index in message.partitions {
+                let index = PartitionIndex(index);
+                partitions.push(TopicIdPartition { topic, index });
             }
         }
         Ok(partitions)
@@ -243,7 +145,11 @@ mod partition_list {
 
 /// A field adapter for a set of partitions, which is written as a [`partition_list`].
 pub(super) mod partition_set {
-    use super::{BTreeSet, TopicIdPartition, partition_list, wire};
+    use std::collections::BTreeSet;
+
+    use highwater_proto::TopicIdPartition;
+
+    use super::{partition_list, wire};
 
     pub(crate) fn encode(partitions: &BTreeSet<TopicIdPartition>) -> Vec<wire::IndexesOfTopic> {
         partition_list::encode(partitions)
@@ -261,6 +167,7 @@ mod tests {
     use std::fmt::Write as _;
     use std::sync::Arc;
 
+    use highwater_proto::{PartitionIndex, TopicId, TopicIdPartition};
     use uuid::Uuid;
 
     use super::*;
@@ -326,10 +233,7 @@ mod tests {
                 member: Arc::clone(&member),
                 target: Arc::new([one, two].into()),
             }),
-            Change::Consumer(ConsumerChange::HeldSet {
-                member: Arc::clone(&member),
-                held: Arc::new(held),
-            }),
+            Change::Consumer(ConsumerChange::HeldSet(Arc::clone(&member), Arc::new(held))),
             Change::OffsetsCommitted {
                 at_ms: 5,
                 offsets: vec![offset],

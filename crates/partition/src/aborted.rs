@@ -6,6 +6,7 @@ use std::sync::Arc;
 use highwater_proto::ProducerId;
 use highwater_proto::batch::BatchHeader;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::{Wire, newtype, records};
 use highwater_storage::Offset;
 
 /// Entries in each chunk of the index but the last.
@@ -22,6 +23,15 @@ pub struct AbortedTransaction {
     pub marker_offset: Offset,
     /// The last stable offset after the abort. No transaction that is aborted later begins below.
     pub(super) stable_offset: Offset,
+}
+
+records! {
+    AbortedTransaction as wire::AbortedRange {
+        producer_id,
+        first_offset with newtype,
+        marker_offset with newtype,
+        stable_offset with newtype
+    }
 }
 
 /// The aborted transactions of a partition, ordered by their markers. Readers hold earlier
@@ -113,26 +123,17 @@ impl AbortedIndex {
     }
 
     pub(super) fn encode(&self) -> Vec<wire::AbortedRange> {
-        let encode = |aborted: &AbortedTransaction| wire::AbortedRange {
-            producer_id: aborted.producer_id.0,
-            first_offset: aborted.first_offset.0,
-            marker_offset: aborted.marker_offset.0,
-            stable_offset: aborted.stable_offset.0,
-        };
-        self.ending_from(Offset(0)).map(encode).collect()
+        self.ending_from(Offset(0))
+            .map(AbortedTransaction::encode)
+            .collect()
     }
 
     pub(super) fn decode(ranges: &[wire::AbortedRange]) -> Result<Self, String> {
         if !ranges.is_sorted_by_key(|range| range.marker_offset) {
             return Err("its aborted transactions are not in order".to_owned());
         }
-        let decode = |range: &wire::AbortedRange| AbortedTransaction {
-            producer_id: ProducerId(range.producer_id),
-            first_offset: Offset(range.first_offset),
-            marker_offset: Offset(range.marker_offset),
-            stable_offset: Offset(range.stable_offset),
-        };
-        Ok(Self::of(ranges.iter().map(decode)))
+        let aborted: Vec<AbortedTransaction> = Wire::decode(ranges.to_vec())?;
+        Ok(Self::of(aborted.into_iter()))
     }
 }
 

@@ -15,6 +15,7 @@ use std::ops::Range;
 
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::{Wire, newtype, records};
 use highwater_storage::Offset;
 
 /// Marks of one partition. Each takes 16 bytes of memory, and some more in every snapshot.
@@ -25,6 +26,10 @@ const MAX_MARKS: usize = 48;
 struct Mark {
     next_offset: Offset,
     at: Timestamp,
+}
+
+records! {
+    Mark as wire::TimeMark { next_offset with newtype, at: timestamp_ms }
 }
 
 /// The marks of one partition.
@@ -137,23 +142,18 @@ impl TimeMarks {
     }
 
     pub(super) fn encode(&self) -> wire::TimeMarks {
-        let encode = |mark: &Mark| wire::TimeMark {
-            next_offset: mark.next_offset.0,
-            timestamp_ms: mark.at.0,
-        };
         wire::TimeMarks {
             undated_below: self.undated_below.0,
-            marks: self.marks.iter().map(encode).collect(),
+            marks: self.marks.iter().map(Mark::encode).collect(),
         }
     }
 
     /// The marks of a snapshot; the error says why they make no sense.
     pub(super) fn decode(wire: &wire::TimeMarks) -> Result<Self, String> {
-        let decode = |mark: &wire::TimeMark| Mark {
-            next_offset: Offset(mark.next_offset),
-            at: Timestamp(mark.timestamp_ms),
-        };
-        let marks: VecDeque<_> = wire.marks.iter().map(decode).collect();
+        let mut marks = VecDeque::with_capacity(wire.marks.len());
+        for mark in &wire.marks {
+            marks.push_back(Mark::decode(*mark)?);
+        }
         let mut pairs = marks.iter().zip(marks.iter().skip(1));
         let is_ordered =
             pairs.all(|(one, next)| one.next_offset < next.next_offset && one.at <= next.at);

@@ -10,6 +10,7 @@ use highwater_proto::ProducerId;
 use highwater_proto::batch::{BatchHeader, TimestampType};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::Marker;
+use highwater_proto::wire::Wire;
 use highwater_storage::{Frame, FrameKind, Offset, frame_bytes};
 use prost::Message;
 
@@ -358,7 +359,10 @@ impl Events {
                 timestamp_ms: now.0,
             }));
         }
-        events.extend(self.cleaning.map(|note| Event::CleaningNoted(note.into())));
+        events.extend(
+            self.cleaning
+                .map(|note| Event::CleaningNoted(note.encode())),
+        );
         events.extend(self.recorded.as_ref().map(|recorded| {
             Event::ObjectRecorded(wire::ObjectRecorded {
                 object: Some(recorded.object.encode()),
@@ -366,15 +370,12 @@ impl Events {
                 replaces_with_names_from: recorded.replaces_with_names_from,
             })
         }));
-        events.extend(self.queue.as_ref().map(queue::Event::encode));
+        events.extend(self.queue.as_ref().and_then(queue::Event::encode));
         let wrap = |event| wire::PartitionEvent { event: Some(event) };
         let message = wire::PartitionEvents {
             version: VERSION,
             events: events.into_iter().map(wrap).collect(),
-            announced: self.announced.map(|it| wire::TransactionAnnounced {
-                producer_id: it.producer_id.0,
-                number: it.number,
-            }),
+            announced: self.announced.encode(),
         };
         message.encode_to_vec().into()
     }
@@ -391,10 +392,7 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
         ));
     }
     let mut events = Events {
-        announced: message.announced.map(|it| Announcement {
-            producer_id: ProducerId(it.producer_id),
-            number: it.number,
-        }),
+        announced: Wire::decode(message.announced)?,
         ..Events::default()
     };
     for event in message.events {
@@ -409,7 +407,7 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
                     .expired
                     .extend(expired.producer_ids.into_iter().map(ProducerId));
             }
-            Some(Event::CleaningNoted(noted)) => events.cleaning = Some(noted.into()),
+            Some(Event::CleaningNoted(noted)) => events.cleaning = Some(Wire::decode(noted)?),
             Some(Event::TimeNoted(noted)) => events.noted = Some(Timestamp(noted.timestamp_ms)),
             Some(Event::ObjectRecorded(recorded)) => {
                 events.recorded = Some(Recorded {
@@ -418,10 +416,9 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
                     replaces_with_names_from: recorded.replaces_with_names_from,
                 });
             }
-            Some(Event::QueueControlled(control)) => {
-                events.queue = Some(queue::Event::of_control(control)?);
+            Some(event @ (Event::QueueControlled(_) | Event::QueueStep(_))) => {
+                events.queue = Some(queue::Event::decode(Some(event))?);
             }
-            Some(Event::QueueStep(step)) => events.queue = Some(queue::Event::of_step(step)?),
             None => return Err("it holds an event of an unknown kind".to_owned()),
         }
     }

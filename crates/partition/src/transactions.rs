@@ -13,6 +13,7 @@ use std::sync::Arc;
 use highwater_consensus::machine::{BatchFacts, Timestamp};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::transaction::{Marker, Outcome, Producer};
+use highwater_proto::wire::{Wire, newtype, records};
 use highwater_proto::{ProducerEpoch, ProducerId};
 use highwater_storage::{Offset, RaftIndex};
 
@@ -34,6 +35,11 @@ pub struct OpenTransaction {
 pub(super) struct Announcement {
     pub(super) producer_id: ProducerId,
     pub(super) number: u64,
+}
+
+records! {
+    OpenTransaction as wire::OpenTransaction { producer, first_offset with newtype, number }
+    Announcement as wire::TransactionAnnounced { producer_id, number }
 }
 
 /// What readers see of a partition's transactions.
@@ -298,11 +304,7 @@ impl TransactionTable {
 
     /// The table for a snapshot; `None` if it is empty.
     pub(super) fn encode(&self) -> Option<wire::PartitionTransactions> {
-        let open = self.view.open.iter().map(|open| wire::OpenTransaction {
-            producer: Some(open.producer.into()),
-            first_offset: open.first_offset.0,
-            number: open.number,
-        });
+        let open = self.view.open.iter().map(OpenTransaction::encode);
         let fences = self
             .fences
             .iter()
@@ -325,13 +327,7 @@ impl TransactionTable {
         log_start: Offset,
         moved_below: Offset,
     ) -> Result<Self, String> {
-        let open = table.open.into_iter().map(|open| {
-            Producer::decode(open.producer).map(|producer| OpenTransaction {
-                producer,
-                first_offset: Offset(open.first_offset),
-                number: open.number,
-            })
-        });
+        let open = table.open.into_iter().map(OpenTransaction::decode);
         let fences = table.fences.into_iter().map(|stored| {
             let Producer { id, epoch } = Producer::decode(stored.producer)?;
             let fence = Fence {

@@ -189,6 +189,7 @@ pairs! {
     }
     internal::PrunedTopic { topic_id: Bytes, since: u64 }
     internal::RetiredDirectory { incarnation_id: Bytes, broker_id: u32 }
+    internal::SeenTopic { topic_id: Bytes, partitions: u32 }
     internal::StateCopy { partition: u32, lag_class: u32 }
     internal::Tenure { first_number: u64, tenure: u64 }
 }
@@ -217,7 +218,56 @@ macro_rules! keyed {
 
 keyed! {
     internal::DroppedQueue { group: String }
+    internal::MemberHeldSet { member_id: String }
     internal::MemberStage { name: String }
     internal::RemovedReplica { replica_id: u64 }
     internal::SuspectPartition { group_id: u64 }
+}
+
+/// The key is the partition. The value is the rest of the message, as for the messages above.
+impl Pair for internal::KeptOffset {
+    type Key = internal::PartitionOfTopic;
+    type Value = Self;
+
+    #[inline]
+    fn join(key: Self::Key, value: Self) -> Self {
+        Self {
+            topic_id: key.topic_id,
+            partition: key.partition,
+            ..value
+        }
+    }
+
+    #[inline]
+    fn split(mut self) -> (Self::Key, Self) {
+        let key = internal::PartitionOfTopic {
+            topic_id: std::mem::take(&mut self.topic_id),
+            partition: self.partition,
+        };
+        (key, self)
+    }
+}
+
+/// The key is the partition, and the value is the epoch in which the member got it.
+impl Pair for internal::HeldPartition {
+    type Key = internal::PartitionOfTopic;
+    type Value = u64;
+
+    #[inline]
+    fn join(key: Self::Key, since_epoch: u64) -> Self {
+        Self {
+            topic_id: key.topic_id,
+            partition: key.partition,
+            since_epoch,
+        }
+    }
+
+    #[inline]
+    fn split(self) -> (Self::Key, u64) {
+        let key = internal::PartitionOfTopic {
+            topic_id: self.topic_id,
+            partition: self.partition,
+        };
+        (key, self.since_epoch)
+    }
 }

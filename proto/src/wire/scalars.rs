@@ -72,7 +72,7 @@ impl Wire<Bytes> for TopicId {
     }
 
     fn decode(bytes: Bytes) -> Result<Self, String> {
-        Uuid::decode(bytes).map(Self)
+        Self::from_slice(&bytes).ok_or_else(|| format!("a topic id has {} bytes", bytes.len()))
     }
 }
 

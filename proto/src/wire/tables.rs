@@ -9,11 +9,15 @@
 /// | `id: member_id` | The message calls the field `member_id`. |
 /// | `rack with adapter` | `adapter::encode` and `adapter::decode` convert the field. |
 /// | `by else "text"` | A nested message that must be present, with the error if it is not. |
+/// | `; (a, b): (x, y) with adapter` | An adapter between several fields on either side. |
 /// | `; without a, b` | Fields of the struct that are not written. They decode as their default. |
 /// | `; ignoring a, b` | Fields of the message that are written as their default and not read. |
 ///
-/// Every field of both types must be listed, so a new field cannot be forgotten. Fields are decoded
-/// in the order of the row, and the first error is returned.
+/// Every field of both types must be listed, so a new field cannot be forgotten. The parts of a row
+/// come in the order of this table. Decoding returns the first error.
+///
+/// An adapter for several fields takes each field as an argument, and returns the fields of the
+/// other side as a tuple, or as a plain value if that side has a single field.
 ///
 /// ```
 /// use highwater_proto::BrokerId;
@@ -58,6 +62,7 @@ macro_rules! records {
 /// |---|---|
 /// | `Variant { fields } as Message;` | The fields are listed as in [`records!`](super::records). |
 /// | `Variant(a, b) as Message;` | The values are the fields `a` and `b` of the message. |
+/// | `Variant(key, value);` | The case is a [`Pair`](crate::wire::Pair) of these values. |
 /// | `Variant(value);` | The value is the whole case. `value with adapter` also works. |
 /// | `Variant(= true);` | The variant has no data, and the case has this constant. |
 /// | `Variant(value) => Case;` | The `oneof` has another name for the case. Any row may end so. |
@@ -148,29 +153,43 @@ macro_rules! __wire_row {
     // Named fields.
     (pattern [$($path:tt)+] {
         $($field:ident $(: $name:ident)? $(with $adapter:ident)? $(else $missing:literal)?),* $(,)?
-        $(; $($rest:tt)+)?
+        $(; ($($part:ident),+): ($($wire:ident),+) with $converter:ident)*
+        $(; without $($unwritten:ident),+)?
+        $(; ignoring $($ignored:ident),+)?
     }) => {
-        $($path)+ { $($field,)* .. }
+        $($path)+ { $($field,)* $($($part,)+)* .. }
     };
     (encode {
         $($field:ident $(: $name:ident)? $(with $adapter:ident)? $(else $missing:literal)?),* $(,)?
+        $(; ($($part:ident),+): ($($wire:ident),+) with $converter:ident)*
         $(; without $($unwritten:ident),+)?
         $(; ignoring $($ignored:ident),+)?
     } $message:path) => {{
         $(let $field = $crate::__wire_row!(write $field $(with $adapter)? $(else $missing)?);)*
+        $(
+            #[allow(unused_parens)]
+            let ($($wire),+) = $converter::encode($($part),+);
+        )*
         $message {
             $($($name:)? $field,)*
+            $($($wire,)+)*
             $($($ignored: Default::default(),)+)?
         }
     }};
     (decode $input:ident [$($path:tt)+] {
         $($field:ident $(: $name:ident)? $(with $adapter:ident)? $(else $missing:literal)?),* $(,)?
+        $(; ($($part:ident),+): ($($wire:ident),+) with $converter:ident)*
         $(; without $($unwritten:ident),+)?
         $(; ignoring $($ignored:ident),+)?
     } $message:path) => {{
-        let $message { $($($name:)? $field,)* $($($ignored: _,)+)? } = $input;
+        let $message { $($($name:)? $field,)* $($($wire,)+)* $($($ignored: _,)+)? } = $input;
+        $(
+            #[allow(unused_parens)]
+            let ($($part),+) = $converter::decode($($wire),+)?;
+        )*
         $($path)+ {
             $($field: $crate::__wire_row!(read $field $(with $adapter)? $(else $missing)?),)*
+            $($($part,)+)*
             $($($unwritten: Default::default(),)+)?
         }
     }};
@@ -193,6 +212,13 @@ macro_rules! __wire_row {
     (decode $input:ident [$($path:tt)+] ($value:ident $(with $adapter:ident)?)) => {
         $($path)+($crate::__wire_row!(read $input $(with $adapter)?))
     };
+    (encode ($key:ident, $value:ident)) => {
+        $crate::wire::Pair::join($crate::__wire_row!(write $key), $crate::__wire_row!(write $value))
+    };
+    (decode $input:ident [$($path:tt)+] ($key:ident, $value:ident)) => {{
+        let ($key, $value) = $crate::wire::Pair::split($input);
+        $($path)+($crate::__wire_row!(read $key), $crate::__wire_row!(read $value))
+    }};
     (encode ($($fields:tt)+) $message:path) => {
         $crate::__wire_row!(encode { $($fields)+ } $message)
     };

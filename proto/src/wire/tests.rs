@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use wire::classic_event::Change as WireChange;
 
-use super::{Wire, enumerations, records, variants};
-use crate::TopicId;
+use super::{Wire, enumerations, flat_partition, records, variants};
 use crate::internal::v1 as wire;
+use crate::{PartitionIndex, TopicId, TopicIdPartition};
 
 #[derive(Debug, PartialEq)]
 enum Phase {
@@ -29,6 +29,12 @@ struct Group {
 }
 
 #[derive(Debug, PartialEq)]
+struct Held {
+    place: TopicIdPartition,
+    since_epoch: u64,
+}
+
+#[derive(Debug, PartialEq)]
 enum Change {
     PendingAdded(String, u32),
     Arrived(String),
@@ -46,6 +52,7 @@ records! {
         ignoring protocol_type, protocol, leader, is_assigned, active_since_ms
     }
     Group as wire::ClassicGroup { generation else "no generation", pending; ignoring members }
+    Held as wire::HeldPartition { since_epoch; (place): (topic_id, partition) with flat_partition }
 }
 
 variants! {
@@ -98,5 +105,23 @@ fn an_enum_maps_only_its_own_cases() {
 fn a_malformed_element_fails_the_list() {
     let ids = vec![Bytes::from_static(&[0; 16]), Bytes::from_static(b"short")];
     let error = Vec::<TopicId>::decode(ids).unwrap_err();
-    assert_eq!(error, "a UUID has 5 bytes");
+    assert_eq!(error, "a topic id has 5 bytes");
+}
+
+#[test]
+fn an_adapter_spreads_a_value_over_several_fields() {
+    let held = Held {
+        place: TopicIdPartition {
+            topic: TopicId::from_slice(&[1; 16]).unwrap(),
+            index: PartitionIndex(4),
+        },
+        since_epoch: 9,
+    };
+    let message = wire::HeldPartition {
+        topic_id: Bytes::from_static(&[1; 16]),
+        partition: 4,
+        since_epoch: 9,
+    };
+    assert_eq!(held.encode(), message);
+    assert_eq!(Held::decode(message), Ok(held));
 }

@@ -18,6 +18,7 @@ use highwater_proto::queue::{Confirmation, Control};
 use highwater_proto::rpc::{DEFAULT_MESSAGE_BYTES, Unary};
 use highwater_proto::transaction::decode_partition;
 use highwater_proto::v1::{QueueObstacle, QueueState};
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, Reason, TopicIdPartition, boxed};
 use highwater_storage::{Offset, Term};
 use highwater_topic::{MAX_BATCH_BYTES, ShareConfig};
@@ -64,7 +65,7 @@ impl QueueLeaders {
         let request = wire::ControlQueueRequest {
             target: Some(self.target(pending.partition)),
             control: Some((&pending.control).into()),
-            confirmed: pending.confirmed.map(Into::into),
+            confirmed: pending.confirmed.encode(),
         };
         let local = |request| self.control_queue(request).boxed();
         let response = self
@@ -169,7 +170,7 @@ impl QueueLeaders {
     ) -> Result<wire::ControlQueueResponse, ApiError> {
         let target = partition_of(request.target)?;
         let mut control = Control::decode(request.control).map_err(malformed)?;
-        let confirmed = request.confirmed.map(Into::into);
+        let confirmed = Wire::decode(request.confirmed).map_err(malformed)?;
         let here = self.led_here(target).await?;
         let PartitionRole::Serving { term } = here.shared.role() else {
             return Err(not_leader());

@@ -20,11 +20,8 @@ pub(crate) enum Change {
         member: Arc<str>,
         target: Arc<BTreeSet<TopicIdPartition>>,
     },
-    /// Sets a member's current assignment.
-    HeldSet {
-        member: Arc<str>,
-        held: Arc<CurrentAssignment>,
-    },
+    /// Sets the current assignment of the member with this id.
+    HeldSet(Arc<str>, Arc<CurrentAssignment>),
 }
 
 impl Change {
@@ -34,7 +31,7 @@ impl Change {
             Self::MemberSet(member) => &member.id,
             Self::MemberRemoved { member, .. }
             | Self::TargetSet { member, .. }
-            | Self::HeldSet { member, .. } => member,
+            | Self::HeldSet(member, _) => member,
         }
     }
 
@@ -42,7 +39,7 @@ impl Change {
     pub(crate) fn is_departure(&self) -> bool {
         match self {
             Self::MemberRemoved { .. } => true,
-            Self::HeldSet { held, .. } => held.is_away,
+            Self::HeldSet(_, held) => held.is_away,
             Self::MemberSet(_) | Self::TargetSet { .. } => false,
         }
     }
@@ -103,7 +100,7 @@ impl ConsumerGroup {
             Change::TargetSet { member, target } => {
                 self.record_mut(member)?.target = Arc::clone(target);
             }
-            Change::HeldSet { member, held } => self.set_held(member, held)?,
+            Change::HeldSet(member, held) => self.set_held(member, held)?,
         }
         Ok(())
     }

@@ -182,10 +182,7 @@ pub(crate) fn set_held(update: &mut GroupUpdate, member: &Arc<str>, held: Curren
         .record(member)
         .is_some_and(|record| *record.held != held)
     {
-        update.record(Change::HeldSet {
-            member: Arc::clone(member),
-            held: Arc::new(held),
-        });
+        update.record(Change::HeldSet(Arc::clone(member), Arc::new(held)));
     }
 }
 

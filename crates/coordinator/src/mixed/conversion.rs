@@ -64,10 +64,7 @@ pub(crate) fn to_consumers(
             revoking: revoking.map(|one| (one, epoch)).collect_tree(),
         };
         update.record(Change::MemberSet(Arc::new(member)));
-        update.record(Change::HeldSet {
-            member: Arc::clone(&id),
-            held: Arc::new(held),
-        });
+        update.record(Change::HeldSet(Arc::clone(&id), Arc::new(held)));
         update.record(Change::TargetSet {
             member: id,
             target: Arc::new(assigned),

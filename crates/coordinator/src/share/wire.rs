@@ -1,21 +1,19 @@
 //! Share groups and their changes as the protobuf messages of `share_groups.proto`.
 
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::wire::{Wire, records, variants};
-use highwater_storage::Term;
+use highwater_proto::wire::{Wire, newtype, records, variants};
 use wire::share_event::Change as WireChange;
 
 use super::Confirmed;
 use super::group::{Change, Member, ShareGroup};
-use crate::wire::topic_id;
 
 variants! {
     Change as WireChange {
         Founded { is_native, generation } as wire::ShareGroupFounded;
         MemberSet(member);
         MemberRemoved(id);
-        TopicSet { id: topic_id with topic_id, name, partitions } as wire::QueuedTopic;
-        TopicRemoved(id with topic_id);
+        TopicSet { id: topic_id, name, partitions } as wire::QueuedTopic;
+        TopicRemoved(id);
         QueuesSet(queues with queues) as wire::KeptQueues;
         DeletionBegun(= true);
     } else "a change of a share group is not known"
@@ -31,6 +29,7 @@ records! {
         topics: topic_names,
         is_spread
     }
+    Confirmed as wire::ConfirmedQueue { generation, term with newtype }
 }
 
 /// Encodes a group for a snapshot, as the changes that build it.
@@ -50,30 +49,16 @@ pub(crate) fn decode_group(events: Vec<wire::ShareEvent>) -> Result<ShareGroup, 
     Ok(group)
 }
 
-impl From<Confirmed> for wire::ConfirmedQueue {
-    fn from(Confirmed { generation, term }: Confirmed) -> Self {
-        let term = term.0;
-        Self { generation, term }
-    }
-}
-
-impl From<wire::ConfirmedQueue> for Confirmed {
-    fn from(wire::ConfirmedQueue { generation, term }: wire::ConfirmedQueue) -> Self {
-        let term = Term(term);
-        Self { generation, term }
-    }
-}
-
 /// A field adapter for the queues of a group. A message without a control removes the queue.
 mod queues {
     use std::sync::Arc;
 
     use highwater_proto::TopicIdPartition;
     use highwater_proto::queue::Control;
+    use highwater_proto::wire::flat_partition;
 
     use super::{Wire, wire};
     use crate::share::group::Queue;
-    use crate::wire::partition;
 
     type Entry = (TopicIdPartition, Option<Queue>);
 
@@ -98,12 +83,12 @@ mod queues {
             control: control.encode(),
             log: queue.map_or(0, |queue| queue.log),
             is_confirmed: queue.is_some_and(|queue| queue.is_confirmed),
-            confirmed: queue.and_then(|queue| queue.confirmed).map(Into::into),
+            confirmed: queue.and_then(|queue| queue.confirmed).encode(),
         }
     }
 
     fn decode_entry(kept: wire::KeptQueue) -> Result<Entry, String> {
-        let partition = partition(&kept.topic_id, kept.partition)?;
+        let partition = flat_partition::decode(kept.topic_id, kept.partition)?;
         if kept.control.is_none() {
             return Ok((partition, None));
         }
@@ -113,7 +98,7 @@ mod queues {
             action: control.action,
             log: kept.log,
             is_confirmed: kept.is_confirmed,
-            confirmed: kept.confirmed.map(Into::into),
+            confirmed: Wire::decode(kept.confirmed)?,
         };
         Ok((partition, Some(queue)))
     }

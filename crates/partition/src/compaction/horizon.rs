@@ -4,6 +4,7 @@
 use highwater_consensus::ReplicaStatus;
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::wire::{newtype, records};
 use highwater_storage::{LogReader, Offset, Term};
 
 use crate::marks::TimeMarks;
@@ -97,22 +98,8 @@ pub fn vouched_offset(status: &ReplicaStatus, log: &LogReader, term: Term) -> Of
     }
 }
 
-impl From<CleaningNote> for wire::CleaningNoted {
-    fn from(note: CleaningNote) -> Self {
-        Self {
-            clean_offset: note.clean_offset.0,
-            timestamp_ms: note.at.0,
-            expired_below: note.expired_below.0,
-        }
-    }
-}
-
-impl From<wire::CleaningNoted> for CleaningNote {
-    fn from(wire: wire::CleaningNoted) -> Self {
-        Self {
-            clean_offset: Offset(wire.clean_offset),
-            at: Timestamp(wire.timestamp_ms),
-            expired_below: Offset(wire.expired_below),
-        }
+records! {
+    CleaningNote as wire::CleaningNoted {
+        clean_offset with newtype, at: timestamp_ms, expired_below with newtype
     }
 }

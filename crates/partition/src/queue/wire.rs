@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use highwater_proto::internal::v1::{self as wire, partition_event, queue_run};
-use highwater_proto::queue::Control;
-use highwater_proto::wire::{Pair, Wire, newtype, omit_default, or_default, records};
-use highwater_proto::{PartitionIndex, ProducerId, Sequence, TopicId, TopicIdPartition};
+use highwater_proto::internal::v1::partition_event::Event as WireEvent;
+use highwater_proto::internal::v1::{self as wire, queue_run};
+use highwater_proto::wire::{
+    Pair, Wire, flat_partition, newtype, omit_default, or_default, records, variants,
+};
 use highwater_storage::Offset;
 
 use super::dead_letters::Cause;
@@ -32,31 +33,18 @@ records! {
     Totals as wire::QueueTotals { accepted, rejected, exhausted, lost }
     Cause as wire::DeadLetterCause { deliveries, reason, timestamp_ms }
     Dropped as wire::DroppedQueue { generation, at_ms: timestamp_ms; ignoring group }
+    Courier as wire::QueueCourier {
+        producer: producer_id, sequence, offsets with offsets;
+        (target): (topic_id, partition) with flat_partition
+    }
 }
 
-impl Event {
-    pub(crate) fn encode(&self) -> partition_event::Event {
-        match self {
-            Self::Controlled { control, at_ms } => {
-                partition_event::Event::QueueControlled(wire::QueueControlled {
-                    control: Some(control.into()),
-                    timestamp_ms: *at_ms,
-                })
-            }
-            Self::Stepped(step) => partition_event::Event::QueueStep(step.encode()),
-        }
-    }
-
-    pub(crate) fn of_control(event: wire::QueueControlled) -> Result<Self, String> {
-        Ok(Self::Controlled {
-            control: Control::decode(event.control)?,
-            at_ms: event.timestamp_ms,
-        })
-    }
-
-    pub(crate) fn of_step(step: wire::QueueStep) -> Result<Self, String> {
-        Step::decode(step).map(Self::Stepped)
-    }
+variants! {
+    Event as WireEvent {
+        Controlled { control, at_ms: timestamp_ms } as wire::QueueControlled => QueueControlled;
+        Stepped(step) => QueueStep;
+        _ => "the event is not about a queue";
+    } else "it holds an event of an unknown kind"
 }
 
 impl Queues {
@@ -268,28 +256,16 @@ impl Wire<wire::DeferredBlock> for Block {
     }
 }
 
-impl Wire<wire::QueueCourier> for Courier {
-    fn encode(&self) -> wire::QueueCourier {
-        wire::QueueCourier {
-            producer_id: self.producer.0,
-            topic_id: self.target.topic.encode(),
-            partition: self.target.index.0,
-            sequence: self.sequence.0,
-            offsets: self.offsets.iter().map(|offset| offset.0).collect(),
-        }
+/// A field adapter for a list of offsets.
+mod offsets {
+    use super::Offset;
+
+    pub(super) fn encode(offsets: &[Offset]) -> Vec<u64> {
+        offsets.iter().map(|offset| offset.0).collect()
     }
 
-    fn decode(courier: wire::QueueCourier) -> Result<Self, String> {
-        let topic = TopicId::from_slice(&courier.topic_id);
-        Ok(Self {
-            producer: ProducerId(courier.producer_id),
-            target: TopicIdPartition {
-                topic: topic.ok_or("the id of a dead-letter topic does not have 16 bytes")?,
-                index: PartitionIndex(courier.partition),
-            },
-            sequence: Sequence(courier.sequence),
-            offsets: courier.offsets.into_iter().map(Offset).collect(),
-        })
+    pub(super) fn decode(offsets: Vec<u64>) -> Result<Vec<Offset>, String> {
+        Ok(offsets.into_iter().map(Offset).collect())
     }
 }
 

@@ -1,5 +1,7 @@
 //! The dead letters that a queue keeps.
 
+use highwater_proto::wire::Wire as _;
+
 use super::*;
 
 const ALL: std::ops::Range<Offset> = Offset(0)..Offset(u64::MAX);
@@ -131,7 +133,7 @@ fn dead_letters_and_deferred_records_keep_their_bytes_in_steps_and_snapshots() {
         bits: 1 << 64 | 2,
         due_ms: 9,
     }];
-    let QueueStep(stored) = Event::Stepped(step.clone()).encode() else {
+    let Some(QueueStep(stored)) = Event::Stepped(step.clone()).encode() else {
         panic!("a step is stored as a step");
     };
     let block = "170880011102000000000000001901000000000000002009";
