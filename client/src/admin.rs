@@ -105,10 +105,7 @@ pub use access::NewUser;
 pub use broker_config::BrokerConfigValue;
 #[cfg(feature = "tools")]
 pub use connections::ClientConnection;
-pub use group::{
-    CommittedOffset, CoordinatedGroups, FencedMember, GroupCommits, GroupDescription, GroupKind,
-    GroupState, GroupSummary, MemberDescription, MemberState,
-};
+pub use group::{CommittedOffset, CoordinatedGroups, GroupCommits};
 pub use health::{BrokerReport, ClusterHealth, GROUPS_TOPIC};
 #[cfg(feature = "tools")]
 pub use leadership::merge_topic_views;
@@ -127,7 +124,6 @@ pub use slow_log::SlowOperation;
 pub use topic::TopicSummary;
 pub use topic_changes::{ConfigChanges, CreatedTopic, NewTopic};
 pub use topology::{PartitionPlacement, TopicPlacement, Topology};
-pub use transactions::{TransactionDescription, TransactionState};
 #[cfg(feature = "tools")]
 pub use upkeep::{Leaderships, StopCheck};
 

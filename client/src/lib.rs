@@ -98,10 +98,8 @@ mod watch;
 
 pub use admin::question::Silence;
 pub use admin::{
-    Admin, BrokerReport, ClusterHealth, CommittedOffset, ConfigChanges, CreatedTopic, FencedMember,
-    GroupCommits, GroupDescription, GroupKind, GroupState, GroupSummary, MemberDescription,
-    MemberState, NewTopic, PartitionPlacement, QueueDescription, TopicPlacement, TopicSummary,
-    Topology, TransactionDescription, TransactionState,
+    Admin, BrokerReport, ClusterHealth, CommittedOffset, ConfigChanges, CreatedTopic, GroupCommits,
+    NewTopic, PartitionPlacement, QueueDescription, TopicPlacement, TopicSummary, Topology,
 };
 #[cfg(feature = "tools")]
 pub use admin::{
@@ -129,9 +127,11 @@ pub use highwater_proto::description::{
 };
 pub use highwater_proto::description::{
     BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, CompactionStatus,
-    ConfigDetails, DeadLetter, FinalBackup, Finding, GroupConfig, HealthState, MissingBroker,
-    PartitionDescription, QueueObstacle, QueueState, RemoteDescription, ReplicaDescription,
-    ReplicaState, TopicDescription,
+    ConfigDetails, DeadLetter, FencedMember, FinalBackup, Finding, GroupConfig, GroupDescription,
+    GroupKind, GroupState, GroupSummary, HealthState, MemberClock, MemberDescription, MemberState,
+    MissingBroker, PartitionDescription, PartitionSet, PausedPartition, QueueObstacle, QueueState,
+    RemoteDescription, ReplicaDescription, ReplicaState, TopicDescription, TransactionDescription,
+    TransactionOwner, TransactionState,
 };
 pub use highwater_proto::{ApiError, FindingReason, Offset, Reason, TopicId, TopicPartition};
 #[cfg(feature = "tools")]
@@ -151,9 +151,7 @@ pub use recovery::{
     TransactionFate,
 };
 pub use tls::{Tls, TlsProblem};
-pub use transaction::{
-    Isolation, OffsetCommit, Transaction, TransactionOwner, TransactionalProducer,
-};
+pub use transaction::{Isolation, OffsetCommit, Transaction, TransactionalProducer};
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_proto::election::{Election, Outlook, Standing};
+use highwater_proto::wire::Wire;
 use highwater_proto::{CollectTree as _, TopicPartition, v1};
 
 use self::candidates::{Candidate, Kind, best, candidates, end, is_lossless, well};
@@ -166,7 +167,7 @@ pub enum TransactionFate {
 impl From<&v1::InterruptedTransaction> for InterruptedTransaction {
     fn from(transaction: &v1::InterruptedTransaction) -> Self {
         Self {
-            owner: transaction.owner.clone().map(TransactionOwner::of_message),
+            owner: Wire::decode(transaction.owner.clone()).unwrap_or_default(),
             producer_id: transaction.producer.unwrap_or_default().producer_id,
             first_offset: transaction.first_offset,
             fate: match transaction.fate() {

@@ -1,4 +1,5 @@
-//! What a broker tells about topics, the cluster, moves, queues and the backup.
+//! What a broker tells about topics, groups, transactions, queues, moves, the cluster and the
+//! backup.
 //!
 //! The broker's operations return these types, and the client returns them to programs. Each has
 //! one mapping to its message of [`v1`], by [`Wire`].
@@ -8,11 +9,16 @@
 
 mod backup;
 mod cluster;
+mod group;
 #[cfg(feature = "serde")]
 mod json;
+mod partition_set;
 mod placement;
 mod queue;
+#[cfg(test)]
+mod tests;
 mod topic;
+mod transaction;
 
 pub use backup::{
     BackupStatus, FinalBackup, LostRecords, Point, Pruning, Release, RestorePlan, RestoreProgress,
@@ -22,12 +28,18 @@ pub use cluster::{
     BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, Finding, HealthState,
     MissingBroker, join_address,
 };
+pub use group::{
+    FencedMember, GroupDescription, GroupKind, GroupState, GroupSummary, MemberClock,
+    MemberDescription, MemberState, PausedPartition,
+};
+pub use partition_set::PartitionSet;
 pub use placement::{Balancing, CopyProgress, OngoingMove, PlannedMove};
 pub use queue::{DeadLetter, GroupConfig, QueueObstacle, QueueState};
 pub use topic::{
     CompactionStatus, ConfigDetails, DamagedRange, PartitionDescription, RemoteDescription,
     ReplicaDescription, ReplicaState, TopicDescription,
 };
+pub use transaction::{TransactionDescription, TransactionOwner, TransactionState};
 
 use crate::wire::Wire;
 use crate::{ApiError, v1};

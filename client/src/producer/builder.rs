@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::batch::Compression;
+use highwater_proto::wire::Wire;
 use highwater_proto::{REMEMBERED_BATCHES, v1};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -219,7 +220,7 @@ impl ProducerBuilder {
             override_owner: self.override_owner,
         };
         let cluster = Arc::clone(&self.cluster);
-        let producer = self.start(Some(settings.owner.message()))?;
+        let producer = self.start(Some(settings.owner.encode()))?;
         TransactionalProducer::start(cluster, producer, settings, member).await
     }
 

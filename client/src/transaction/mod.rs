@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use highwater_proto::batch::BatchBuilder;
+use highwater_proto::description::TransactionOwner;
 use highwater_proto::{ApiError, Offset, Reason, TopicPartition, v1};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -32,75 +33,6 @@ impl From<Isolation> for v1::Isolation {
         match isolation {
             Isolation::Committed => Self::Committed,
             Isolation::Uncommitted => Self::Uncommitted,
-        }
-    }
-}
-
-/// The owner of a transaction.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TransactionOwner {
-    /// The producer with this transactional id.
-    Id(String),
-    /// A member of a consumer group.
-    Member {
-        /// The group.
-        group: String,
-        /// The member.
-        member_id: String,
-        /// Which of the member's producers; see [`MemberHandle::lane`].
-        lane: u32,
-    },
-}
-
-impl TransactionOwner {
-    /// The name by which the owner's coordinator is found.
-    pub(crate) fn coordinator_key(&self) -> &str {
-        match self {
-            Self::Id(key) | Self::Member { group: key, .. } => key,
-        }
-    }
-
-    pub(crate) fn of_message(message: v1::TransactionOwner) -> Self {
-        use v1::transaction_owner::Owner;
-        match message.owner {
-            Some(Owner::Member(member)) => Self::Member {
-                group: member.group_id,
-                member_id: member.member_id,
-                lane: member.lane,
-            },
-            Some(Owner::TransactionalId(id)) => Self::Id(id),
-            None => Self::Id(String::new()),
-        }
-    }
-
-    pub(crate) fn message(&self) -> v1::TransactionOwner {
-        use v1::transaction_owner::Owner;
-        let owner = match self.clone() {
-            Self::Id(id) => Owner::TransactionalId(id),
-            Self::Member {
-                group,
-                member_id,
-                lane,
-            } => Owner::Member(v1::MemberLane {
-                group_id: group,
-                member_id,
-                lane,
-            }),
-        };
-        v1::TransactionOwner { owner: Some(owner) }
-    }
-}
-
-/// Writes the transactional id, or `GROUP/MEMBER/LANE`.
-impl std::fmt::Display for TransactionOwner {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Id(id) => f.write_str(id),
-            Self::Member {
-                group,
-                member_id,
-                lane,
-            } => write!(f, "{group}/{member_id}/{lane}"),
         }
     }
 }

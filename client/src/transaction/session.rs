@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, Reason, v1};
 use v1::produce_service_client::ProduceServiceClient;
 use v1::transactions_service_client::TransactionsServiceClient;
@@ -115,7 +116,7 @@ impl Session {
         self.state = State::Committing;
         self.attempts = AtomicU64::new(0);
         self.commit = v1::CommitAndProduceRequest {
-            owner: Some(self.owner().message()),
+            owner: Some(self.owner().encode()),
             producer: Some(self.identity),
             offsets,
             items,
@@ -172,7 +173,7 @@ impl Session {
         offsets: Option<v1::CommitOffsetsRequest>,
     ) -> Result<v1::ProducerIdentity, Error> {
         let request = v1::EndTransactionRequest {
-            owner: Some(self.owner().message()),
+            owner: Some(self.owner().encode()),
             producer: Some(self.identity),
             commit,
             offsets,
@@ -220,7 +221,8 @@ fn init_request(
     settings: &Settings,
     previous: Option<v1::ProducerIdentity>,
 ) -> v1::InitProducerIdRequest {
-    let (transactional_id, member) = match settings.owner.message().owner {
+    let owner: v1::TransactionOwner = settings.owner.encode();
+    let (transactional_id, member) = match owner.owner {
         Some(v1::transaction_owner::Owner::Member(member)) => (String::new(), Some(member)),
         _ => (settings.owner.to_string(), None),
     };

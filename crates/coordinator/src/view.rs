@@ -1,10 +1,12 @@
-//! Descriptions and summaries of groups, as the admin APIs return them.
+//! Groups as their coordinator sees them, with topics by id and with what only Kafka's API shows.
+//! The broker adds the topic names when it makes a description for a client.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::TopicIdPartition;
+pub use highwater_proto::description::{GroupState, MemberState};
 
 use super::assignor::Assignor;
 use super::catalog::Catalog;
@@ -17,17 +19,6 @@ use super::share;
 use super::share::group::as_share;
 use super::state::Entry;
 use super::subscription::Subscription;
-
-/// A group's state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupState {
-    /// It has no members.
-    Empty,
-    /// Members are converging on the target.
-    Reconciling,
-    /// Every member has reached its target.
-    Stable,
-}
 
 /// The protocol of a group's current or last members.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,19 +43,6 @@ pub struct ClassicBytes {
     pub metadata: Bytes,
     /// The member's assignment.
     pub assignment: Bytes,
-}
-
-/// A member's state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberState {
-    /// It has reached its target.
-    Stable,
-    /// It must revoke partitions.
-    Revoking,
-    /// It waits for other members to revoke partitions, or for its next heartbeat to receive them.
-    Waiting,
-    /// It is a static member that has left temporarily.
-    Away,
 }
 
 /// A member.

@@ -36,7 +36,7 @@ pub(crate) fn explain_unassigned(group: &GroupFacts, place: &TopicPartition) -> 
 
 fn explain_rebalance(group: &GroupFacts) -> Verdict {
     let members = group.members.iter();
-    let mut missing = members.filter_map(|member| Some((member, member.revoke_ends_in?)));
+    let mut missing = members.filter_map(|member| Some((member, member.clock?.revoke_ends_in?)));
     let Some((first, left)) = missing.next() else {
         let why = "the group is rebalancing: all members have joined and wait for the assignment";
         return Verdict::new(Cause::Rebalancing, why);

@@ -310,7 +310,7 @@ impl GroupFacts {
         };
         let committed = commits.offsets.into_iter();
         Self {
-            is_rebalancing: described.state == GroupState::Rebalancing,
+            is_rebalancing: described.state == GroupState::Reconciling,
             classic_protocol_type: described.classic_protocol_type,
             group: described.id,
             now_ms,

@@ -269,7 +269,7 @@ impl<'a> Case<'a> {
         target: &MemberDescription,
     ) -> Verdict {
         let timeout = holder.rebalance_timeout;
-        let times = match holder.revoke_ends_in {
+        let times = match holder.clock.and_then(|clock| clock.revoke_ends_in) {
             Some(left) => format!(
                 "was asked to {} ago and is removed in {} unless it does",
                 span_of(timeout.saturating_sub(left)),
@@ -290,8 +290,8 @@ impl<'a> Case<'a> {
         if target.state == MemberState::Away {
             return self.explain_away(target);
         }
-        let heard = target.unheard_for.map_or(String::new(), |ago| {
-            format!("; the last one came {} ago", span_of(ago))
+        let heard = target.clock.map_or(String::new(), |clock| {
+            format!("; the last one came {} ago", span_of(clock.unheard_for))
         });
         let fenced = self.group.fenced.iter();
         let before = fenced
@@ -307,9 +307,9 @@ impl<'a> Case<'a> {
     }
 
     fn explain_away(&self, owner: &MemberDescription) -> Verdict {
-        let left = owner.session_ends_in.map_or_else(
+        let left = owner.clock.map_or_else(
             || "until its session ends".to_owned(),
-            |left| format!("for another {}", span_of(left)),
+            |clock| format!("for another {}", span_of(clock.session_ends_in)),
         );
         let why = format!(
             "{} left temporarily: the partition is kept for that instance {left}, then others get \
@@ -333,27 +333,25 @@ impl<'a> Case<'a> {
             );
             return Verdict::new(Cause::MemberIdShared, why);
         }
-        let silent = owner.unheard_for.unwrap_or_default();
-        if silent > owner.session_timeout / SILENT_PART_OF_SESSION {
-            let left = owner.session_ends_in.unwrap_or_default();
+        if let Some(clock) = owner.clock
+            && clock.unheard_for > owner.session_timeout / SILENT_PART_OF_SESSION
+        {
             let why = format!(
                 "{} owns it and has sent no heartbeat for {}: without one it is removed in {}, and \
                  another member gets the partition; {}",
                 name(owner),
-                span_of(silent),
-                span_of(left),
+                span_of(clock.unheard_for),
+                span_of(clock.session_ends_in),
                 self.lag_text()
             );
             return Verdict::new(Cause::MemberSilent, why);
         }
-        if let Some(told) = owner.paused.get(&self.place) {
-            let known_for = told.map_or(String::new(), |ago| {
-                format!(", as the coordinator has known for {}", span_of(ago))
-            });
+        if let Some(pause) = owner.paused.iter().find(|it| it.partition == self.place) {
             let why = format!(
-                "{} owns it and has paused it{known_for}; {}; reading continues when the program \
-                 resumes it",
+                "{} owns it and has paused it, as the coordinator has known for {}; {}; reading \
+                 continues when the program resumes it",
                 name(owner),
+                span_of(pause.known_for),
                 self.lag_text()
             );
             return Verdict::new(Cause::Paused, why);

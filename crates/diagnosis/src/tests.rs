@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_client::election::{Election, Standing};
-use highwater_client::{FencedMember, Finding, FindingReason, MemberDescription, TopicPartition};
+use highwater_client::{
+    FencedMember, Finding, FindingReason, MemberClock, MemberDescription, PartitionSet,
+    PausedPartition, TopicId, TopicPartition,
+};
 
 use crate::cause::{Cause, Verdict};
 use crate::facts::{
@@ -71,21 +74,39 @@ fn old_finding(reason: FindingReason, message: &str) -> Finding {
 }
 
 pub(crate) fn member(id: &str) -> MemberDescription {
-    let mut member = MemberDescription::default();
-    (member.id, member.client_id) = (id.to_owned(), "program".to_owned());
-    member.topics.insert("t".to_owned());
-    member.session_timeout = Duration::from_secs(30);
-    member.rebalance_timeout = Duration::from_secs(60);
-    member.unheard_for = Some(Duration::from_secs(1));
-    member.session_ends_in = Some(Duration::from_secs(29));
-    member
+    MemberDescription {
+        id: id.to_owned(),
+        client_id: "program".to_owned(),
+        topics: ["t".to_owned()].into(),
+        session_timeout: Duration::from_secs(30),
+        rebalance_timeout: Duration::from_secs(60),
+        clock: clock(1, None),
+        ..MemberDescription::default()
+    }
+}
+
+/// The timers of a member with a session timeout of 30 s. The times are seconds.
+fn clock(unheard_for: u64, revoke_ends_in: Option<u64>) -> Option<MemberClock> {
+    Some(MemberClock {
+        unheard_for: Duration::from_secs(unheard_for),
+        session_ends_in: Duration::from_secs(30 - unheard_for),
+        revoke_ends_in: revoke_ends_in.map(Duration::from_secs),
+    })
+}
+
+/// A set with only the partition of [`place`].
+fn only_place() -> PartitionSet {
+    let place = place();
+    let mut set = PartitionSet::default();
+    set.insert(&place.topic, TopicId::default(), &[place.partition]);
+    set
 }
 
 /// One that has the partition and is to keep it.
 fn owner() -> MemberDescription {
     let mut owner = member("m");
-    owner.partitions.insert(place());
-    owner.target.insert(place());
+    owner.partitions = only_place();
+    owner.target = only_place();
     owner
 }
 
@@ -506,9 +527,9 @@ fn what_cannot_be_read_comes_first() {
 #[test]
 fn who_must_let_go_is_named_with_the_time_it_has() {
     let (mut holder, mut target) = (member("old"), member("new"));
-    holder.revoking.insert(place());
-    holder.revoke_ends_in = Some(Duration::from_secs(20));
-    target.target.insert(place());
+    holder.revoking = only_place();
+    holder.clock = clock(1, Some(20));
+    target.target = only_place();
     let mut facts = group(holder, 15, 0);
     facts.members.push(target);
     let words = [
@@ -529,7 +550,7 @@ fn a_classic_group_names_the_member_that_holds_up_its_rebalance() {
     assert_said(&verdict(&facts), Cause::Unassigned, &[]);
     facts.is_rebalancing = true;
     assert_said(&verdict(&facts), Cause::Rebalancing, &["have joined"]);
-    facts.members[1].revoke_ends_in = Some(Duration::from_secs(20));
+    facts.members[1].clock = clock(1, Some(20));
     let words = ["up to 20 s for member slow (program) to join again"];
     assert_said(&verdict(&facts), Cause::Rebalancing, &words);
     facts.is_rebalancing = false;
@@ -539,20 +560,15 @@ fn a_classic_group_names_the_member_that_holds_up_its_rebalance() {
 
 #[test]
 fn what_is_paused_is_told_with_how_long_the_coordinator_has_known() {
-    for (known_ms, words) in [
-        (
-            Some(300_000),
-            "has paused it, as the coordinator has known for 5 min; 5 records",
-        ),
-        (None, "has paused it; 5 records are left to read"),
-    ] {
-        let mut paused = owner();
-        paused
-            .paused
-            .insert(place(), known_ms.map(Duration::from_millis));
-        let verdict = explain_partition(&group(paused, 15, 0), &replicated());
-        assert_said(&verdict, Cause::Paused, &[words]);
-    }
+    let mut paused = owner();
+    paused.paused.push(PausedPartition {
+        partition: place(),
+        topic_id: TopicId::default(),
+        known_for: Duration::from_secs(300),
+    });
+    let words = ["has paused it, as the coordinator has known for 5 min; 5 records"];
+    let verdict = explain_partition(&group(paused, 15, 0), &replicated());
+    assert_said(&verdict, Cause::Paused, &words);
 }
 
 #[test]
@@ -566,8 +582,7 @@ fn a_member_id_that_several_connections_use_is_told() {
 #[test]
 fn members_that_are_not_there_are_told() {
     let mut silent = owner();
-    silent.unheard_for = Some(Duration::from_secs(16));
-    silent.session_ends_in = Some(Duration::from_secs(14));
+    silent.clock = clock(16, None);
     let words = ["sent no heartbeat for 16 s: without one it is removed in 14 s"];
     let verdict = explain_partition(&group(silent, 15, 0), &replicated());
     assert_said(&verdict, Cause::MemberSilent, &words);
@@ -577,11 +592,14 @@ fn members_that_are_not_there_are_told() {
     facts.empty_since_ms = Some(NOW_MS - 7_000);
     let verdict = explain_partition(&facts, &replicated());
     assert_said(&verdict, Cause::NoMember, &["since 7 s ago"]);
-    let mut fenced = FencedMember::default();
-    (fenced.id, fenced.client_id) = ("m".to_owned(), "program".to_owned());
-    (fenced.was_slow_to_revoke, fenced.fenced_at_ms) = (true, NOW_MS - 7_000);
-    fenced.partitions.insert(place());
-    facts.fenced = vec![fenced];
+    facts.fenced = vec![FencedMember {
+        id: "m".to_owned(),
+        instance_id: None,
+        client_id: "program".to_owned(),
+        was_slow_to_revoke: true,
+        fenced_at_ms: NOW_MS - 7_000,
+        partitions: only_place(),
+    }];
     let words = ["was removed 7 s ago because it did not give up its revoked"];
     assert_said(
         &explain_partition(&facts, &replicated()),

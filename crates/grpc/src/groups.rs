@@ -8,6 +8,7 @@ use highwater_net::metrics::Metrics;
 use highwater_operations::{
     self as ops, Asker, Dialect, Heartbeat, OffsetToCommit, Stability, Subscription, within,
 };
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, CollectTree as _, PartitionIndex, Reason, TopicIdPartition, v1};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
@@ -242,7 +243,7 @@ impl Groups {
         let mut groups = Vec::with_capacity(group_ids.len());
         for group_id in group_ids {
             groups.push(match self.groups.describe(&caller, &group_id).await {
-                Ok(group) => self.describe(group),
+                Ok(group) => self.groups.description(group).encode(),
                 Err(error) => v1::DescribedGroup {
                     group_id,
                     error: Some(self.error("DescribeGroups", error)),
@@ -263,8 +264,11 @@ impl Groups {
             coordinator: index.0,
             broker_id,
         });
+        let groups = list.groups.into_iter();
         Ok(Response::new(v1::ListGroupsResponse {
-            groups: list.groups.into_iter().map(answer::listed).collect(),
+            groups: groups
+                .map(|group| ops::group_summary(group).encode())
+                .collect(),
             broker_id: self.groups.coordinators.partitions.me().0,
             elsewhere: elsewhere.collect(),
         }))

@@ -7,13 +7,15 @@ use highwater_operations::{
     self as ops, Fate, InterruptedTransaction, LeaderlessPartition, RecoverPartition,
     RemainingReplica,
 };
+use highwater_proto::description::TransactionOwner;
 use highwater_proto::transaction::Outcome;
+use highwater_proto::wire::Wire;
 use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, v1};
 use tonic::{Request, Response, Status};
 
 use super::decode::{caller, partition};
 use super::encode::{broker_ids, count, millis, topic_id};
-use super::transactions::{identity, name_owner};
+use super::transactions::identity;
 
 /// The recovery service.
 #[derive(Clone)]
@@ -102,7 +104,11 @@ fn interrupted_transaction(transaction: InterruptedTransaction) -> v1::Interrupt
         Some(Fate::Forgotten) => v1::TransactionFate::Forgotten,
     };
     v1::InterruptedTransaction {
-        owner: transaction.owner.as_ref().map(name_owner),
+        owner: transaction
+            .owner
+            .as_ref()
+            .map(TransactionOwner::from)
+            .encode(),
         producer: Some(identity(transaction.producer)),
         first_offset: transaction.first_offset.map(|offset| offset.0),
         fate: fate.into(),

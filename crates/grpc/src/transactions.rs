@@ -3,19 +3,18 @@
 use std::sync::Arc;
 
 use highwater_net::MessageCharges;
-use highwater_net::access::Caller;
-use highwater_operations::transaction::{Owner, Phase, Protocol, Transaction};
+use highwater_operations::transaction::Protocol;
 use highwater_operations::{
     self as ops, Asker, LastBatches, OffsetsToCommit, OwnerName, Ownership, TransactionName,
 };
 use highwater_proto::transaction::{Outcome, Producer};
+use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, v1};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 use v1::transaction_owner::Owner as WireOwner;
 
 use super::decode::{caller, invalid, partition};
-use super::encode::topic_id;
 use super::groups::offset_to_commit;
 use super::produce;
 
@@ -101,7 +100,7 @@ impl Transactions {
             });
         Ok(Response::new(v1::ListTransactionsResponse {
             transactions: wanted
-                .map(|(owner, one)| self.describe(&caller, owner, one))
+                .map(|(owner, one)| self.0.description(&caller, owner, one).encode())
                 .collect(),
             broker_id: self.0.appender.config.broker_id,
             elsewhere: elsewhere.collect(),
@@ -117,7 +116,7 @@ impl Transactions {
             .0
             .describe(&caller, required_owner(request.owner.as_ref())?)
             .await?;
-        let transaction = Some(self.describe(&caller, &owner, &found));
+        let transaction = Some(self.0.description(&caller, &owner, &found).encode());
         Ok(Response::new(v1::DescribeTransactionResponse {
             transaction,
         }))
@@ -134,46 +133,6 @@ impl Transactions {
             .abort(&caller, owner, request.producer.map(producer).transpose()?)
             .await?;
         Ok(Response::new(v1::AbortTransactionResponse { aborted }))
-    }
-}
-
-impl Transactions {
-    fn describe(
-        &self,
-        caller: &Caller,
-        owner: &Owner,
-        transaction: &Transaction,
-    ) -> v1::DescribedTransaction {
-        use v1::TransactionState as State;
-        let state = match transaction.phase {
-            Phase::Empty => State::Empty,
-            Phase::Ongoing | Phase::Staging => State::Ongoing,
-            Phase::Prepare(Outcome::Commit) => State::PrepareCommit,
-            Phase::Prepare(Outcome::Abort) => State::PrepareAbort,
-            Phase::Complete(Outcome::Commit) => State::CompleteCommit,
-            Phase::Complete(Outcome::Abort) => State::CompleteAbort,
-        };
-        let topics =
-            self.0
-                .topics(caller, transaction)
-                .into_iter()
-                .map(|topic| v1::TopicPartitions {
-                    topic: topic.name,
-                    topic_id: topic_id(topic.id),
-                    partitions: topic.partitions,
-                });
-        v1::DescribedTransaction {
-            owner: Some(name_owner(owner)),
-            producer: Some(identity(transaction.producer)),
-            state: state.into(),
-            former_producer_id: Some(transaction.last_writer().id.0)
-                .filter(|id| *id != transaction.producer.id.0),
-            is_staging: transaction.phase == Phase::Staging,
-            timeout_ms: transaction.timeout_ms,
-            age_ms: self.0.age_ms(transaction),
-            partitions: topics.collect(),
-            coordinator_broker_id: self.0.appender.config.broker_id,
-        }
     }
 }
 
@@ -235,22 +194,6 @@ fn last_batch(item: &v1::ProduceItem) -> Result<(ops::PartitionName<'_>, bytes::
         return Err(invalid("each item needs a transactional `record_batch`"));
     };
     Ok((partition(item.partition.as_ref())?, batch.clone()))
-}
-
-pub(super) fn name_owner(owner: &Owner) -> v1::TransactionOwner {
-    let owner = match owner {
-        Owner::Id(id) => WireOwner::TransactionalId(id.to_string()),
-        Owner::Member {
-            group,
-            member,
-            lane,
-        } => WireOwner::Member(v1::MemberLane {
-            group_id: group.to_string(),
-            member_id: member.to_string(),
-            lane: *lane,
-        }),
-    };
-    v1::TransactionOwner { owner: Some(owner) }
 }
 
 pub(super) fn identity(producer: Producer) -> v1::ProducerIdentity {

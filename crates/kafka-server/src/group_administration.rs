@@ -142,7 +142,7 @@ fn as_classic(groups: &Groups, group: GroupView) -> DescribedGroup {
         protocol_type: protocol_type(&group.kind).to_owned(),
         protocol_data: match group.state {
             GroupState::Stable => group.assignor,
-            GroupState::Empty | GroupState::Reconciling => String::new(),
+            _ => String::new(),
         },
         members: members.collect(),
         ..DescribedGroup::default()
@@ -355,7 +355,7 @@ fn state_name(kind: &GroupKind, state: GroupState) -> &'static str {
             Phase::Completing => "CompletingRebalance",
             _ => "PreparingRebalance",
         },
-        (GroupState::Reconciling, _) => "Reconciling",
+        _ => "Reconciling",
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) use findings::{crash_loop, disk_stalled};
 pub use groups::{
     Asker, CommitSource, DeletedQueues, DescribedQueue, FetchedOffsets, Groups, Heartbeat,
     OFFSETS_TOPIC, OffsetChange, OffsetToCommit, ShareDialect, ShareHeartbeat, ShareMembership,
-    Stability, Stage, TaskReport, client_host, is_about_regex,
+    Stability, Stage, TaskReport, client_host, group_summary, is_about_regex,
 };
 pub use highwater_backup::{Position, Root};
 pub use highwater_controller::{
@@ -68,9 +68,8 @@ pub use highwater_controller::{
     SetReplicationFactor, default_replication_factor,
 };
 pub use highwater_coordinator::{
-    ClassicBytes, CommittedOffset, Dialect, Expiry, GroupKind, GroupState, GroupSummary, GroupView,
-    MemberClock, MemberState, MemberView, Omitted, PausedPartition, RemovedMember, Subscription,
-    classic, transaction,
+    ClassicBytes, CommittedOffset, Dialect, GroupKind, GroupState, GroupSummary, GroupView,
+    MemberState, MemberView, Omitted, Subscription, classic, transaction,
 };
 pub use highwater_machines::PartitionName;
 pub use highwater_partition::queue::{Acknowledgement, Granted, Holder, Resolution};

@@ -3,7 +3,6 @@
 use futures::{StreamExt as _, stream};
 use highwater_client::{Admin, GroupKind, GroupSummary};
 use highwater_commands::positions;
-use highwater_diagnosis::view::group::Listed;
 use serde_json::json;
 
 use crate::answer::Document;
@@ -30,7 +29,7 @@ pub(crate) async fn list(call: &Call<'_>) -> Result<Document, Error> {
     let (mut answers, mut readers) = (stream::iter(asked).buffered(ASKED_AT_ONCE), Vec::new());
     while let Some((group, reads)) = answers.next().await {
         match reads {
-            Some(true) => readers.push(Listed::from(group)),
+            Some(true) => readers.push(group),
             Some(false) => {}
             None => unknown += 1,
         }

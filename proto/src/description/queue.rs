@@ -94,7 +94,7 @@ pub struct GroupConfig {
     pub name: String,
     /// Its value. Empty for `share.auto.offset.reset`, `share.isolation.level` and
     /// `queue.retry.backoff.ms` unless they are set: their defaults depend on
-    /// `GroupDescription::is_native`.
+    /// [`GroupDescription::is_native`](super::GroupDescription::is_native).
     pub value: String,
     /// Whether the group sets it. Otherwise it has its default.
     #[cfg_attr(

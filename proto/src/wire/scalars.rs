@@ -86,3 +86,14 @@ impl Wire<u64> for Duration {
         Ok(Self::from_millis(ms))
     }
 }
+
+/// As for `u64`.
+impl Wire<u32> for Duration {
+    fn encode(&self) -> u32 {
+        self.as_millis().try_into().unwrap_or(u32::MAX)
+    }
+
+    fn decode(ms: u32) -> Result<Self, String> {
+        Ok(Self::from_millis(ms.into()))
+    }
+}

@@ -1,5 +1,7 @@
 //! What an admin sees of a cluster, of a topic, and of the group that reads it.
 
+use std::collections::BTreeSet;
+
 use highwater_client::{GROUPS_TOPIC, GroupState, Offset, Reason, TransactionOwner};
 use highwater_kit::until;
 
@@ -69,7 +71,8 @@ async fn an_admin_sees_who_reads_and_how_far() {
     assert_eq!(group.members.len(), 1);
     assert_eq!(group.members[0].client_id, "invoices");
     assert_eq!(group.members[0].instance_id, None);
-    assert_eq!(group.members[0].partitions, member.assignment());
+    let owned: BTreeSet<_> = group.members[0].partitions.iter().cloned().collect();
+    assert_eq!(owned, member.assignment());
     let groups = admin.groups().await.unwrap();
     assert_eq!((&*groups[0].id, groups[0].members), (GROUP, 1));
     let committed = admin.committed_offsets(GROUP).await.unwrap();

@@ -276,8 +276,9 @@ async fn a_producer_continues_after_an_operator_aborted_its_transaction() {
         .await
         .unwrap();
     assert_eq!(stuck.state, TransactionState::Open);
+    let partitions: Vec<_> = stuck.partitions.iter().cloned().collect();
     assert_eq!(
-        stuck.partitions,
+        partitions,
         [TopicPartition {
             topic: TOPIC.into(),
             partition: 0

@@ -82,7 +82,7 @@ async fn partitions_that_change_hands() {
     // Which of the two partitions is to go, the assignor says.
     let described = stage.admin.group("g").await.unwrap();
     let of_second = described.members.iter().find(|one| one.id == "second");
-    let goes = of_second.unwrap().target.first().unwrap().partition;
+    let goes = of_second.unwrap().target.iter().next().unwrap().partition;
     let place = (Some("t"), Some(u64::from(goes)));
     let said = until(&address, &GROUP, place, "waiting_for_revocation").await;
     assert!(said.contains("with its next heartbeat"), "{said}");

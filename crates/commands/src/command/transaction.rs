@@ -1,12 +1,9 @@
 //! `highwater transaction`: list, describe, abort.
 
-use std::time::Duration;
-
 use clap::Subcommand;
-use highwater_client::age::span;
+use highwater_client::age::span_of;
 use highwater_client::{Admin, Reason, TransactionDescription, TransactionOwner, TransactionState};
 use highwater_terminal::{Summary, Table};
-use serde::Serialize;
 
 use crate::confirm::Consent;
 use crate::context::CommandContext;
@@ -36,25 +33,6 @@ pub(crate) enum Command {
     },
 }
 
-/// A transaction, as JSON.
-#[derive(Debug, Serialize)]
-struct Shown {
-    owner: String,
-    state: String,
-    age_ms: Option<u64>,
-    timeout_ms: u64,
-    producer_id: i64,
-    producer_epoch: i32,
-    coordinator: u32,
-    partitions: Vec<Partition>,
-}
-
-#[derive(Debug, Serialize)]
-struct Partition {
-    topic: String,
-    partition: u32,
-}
-
 /// Runs a command about transactions.
 pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<(), Failure> {
     match command {
@@ -62,8 +40,8 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Describe { owner } => {
             let what = format!("cannot describe the transaction of {owner:?}");
             let admin = context.connect(&what).await?.admin();
-            let shown = Shown::from(&find(&admin, &what, &owner).await?);
-            context.answer(|| shown.text(), || &shown)
+            let found = find(&admin, &what, &owner).await?;
+            context.answer(|| text(&found), || &found)
         }
         Command::Abort { owner, consent } => abort(&owner, &consent, context).await,
     }
@@ -77,18 +55,17 @@ async fn list(all: bool, context: &CommandContext) -> Result<(), Failure> {
         false => admin.open_transactions().await,
     };
     let listed = listed.map_err(|error| explain(what, &error))?;
-    let shown: Vec<_> = listed.iter().map(Shown::from).collect();
     let mut table = Table::new(["OWNER", "STATE", "AGE", "TIMEOUT", "PARTITIONS"]);
-    for one in &shown {
+    for one in &listed {
         table.row([
             &one.owner,
             &one.state,
-            &one.age(),
-            &span(one.timeout_ms),
+            &age(one),
+            &span_of(one.timeout),
             &one.partitions.len(),
         ]);
     }
-    context.answer(|| table.to_string(), || &shown)
+    context.answer(|| table.to_string(), || &listed)
 }
 
 async fn abort(owner: &str, consent: &Consent, context: &CommandContext) -> Result<(), Failure> {
@@ -119,8 +96,7 @@ async fn abort(owner: &str, consent: &Consent, context: &CommandContext) -> Resu
         return Err(Failure::new(what, "it has ended meanwhile"));
     }
     found.state = TransactionState::Aborted;
-    let shown = Shown::from(&found);
-    context.answer(|| shown.text(), || &shown)
+    context.answer(|| text(&found), || &found)
 }
 
 /// Finds an owner by the name that `list` shows. Ids may contain slashes, so it is not parsed.
@@ -146,48 +122,26 @@ async fn find(admin: &Admin, what: &str, name: &str) -> Result<TransactionDescri
         })
 }
 
-impl From<&TransactionDescription> for Shown {
-    fn from(transaction: &TransactionDescription) -> Self {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let partitions = transaction.partitions.iter().map(|of| Partition {
-            topic: of.topic.to_string(),
-            partition: of.partition,
-        });
-        Self {
-            owner: transaction.owner.to_string(),
-            state: transaction.state.to_string(),
-            age_ms: transaction.age.map(millis),
-            timeout_ms: millis(transaction.timeout),
-            producer_id: transaction.producer_id,
-            producer_epoch: transaction.producer_epoch,
-            coordinator: transaction.coordinator,
-            partitions: partitions.collect(),
-        }
-    }
+fn age(transaction: &TransactionDescription) -> String {
+    transaction.age.map_or_else(|| "-".to_owned(), span_of)
 }
 
-impl Shown {
-    fn age(&self) -> String {
-        self.age_ms.map_or_else(|| "-".to_owned(), span)
+fn text(transaction: &TransactionDescription) -> String {
+    let mut summary = Summary::default();
+    summary
+        .line("OWNER", &transaction.owner)
+        .line("STATE", transaction.state)
+        .line("AGE", age(transaction))
+        .line("TIMEOUT", span_of(transaction.timeout))
+        .line("PRODUCER ID", transaction.producer_id)
+        .line("EPOCH", transaction.producer_epoch)
+        .line("COORDINATOR", transaction.coordinator);
+    if transaction.partitions.is_empty() {
+        return summary.to_string();
     }
-
-    fn text(&self) -> String {
-        let mut summary = Summary::default();
-        summary
-            .line("OWNER", &self.owner)
-            .line("STATE", &self.state)
-            .line("AGE", self.age())
-            .line("TIMEOUT", span(self.timeout_ms))
-            .line("PRODUCER ID", self.producer_id)
-            .line("EPOCH", self.producer_epoch)
-            .line("COORDINATOR", self.coordinator);
-        if self.partitions.is_empty() {
-            return summary.to_string();
-        }
-        let mut table = Table::new(["TOPIC", "PARTITION"]);
-        for one in &self.partitions {
-            table.row([&one.topic, &one.partition]);
-        }
-        format!("{summary}\n{table}")
+    let mut table = Table::new(["TOPIC", "PARTITION"]);
+    for one in &transaction.partitions {
+        table.row([&one.topic, &one.partition]);
     }
+    format!("{summary}\n{table}")
 }

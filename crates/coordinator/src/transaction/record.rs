@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use highwater_proto::description::{TransactionOwner, TransactionState};
 use highwater_proto::transaction::{Marker, Outcome, Producer};
 use highwater_proto::{Sequence, TopicIdPartition};
 
@@ -37,6 +38,37 @@ pub enum Phase {
     Prepare(Outcome),
     /// All participants have their marker.
     Complete(Outcome),
+}
+
+impl From<&Owner> for TransactionOwner {
+    fn from(owner: &Owner) -> Self {
+        match owner {
+            Owner::Id(id) => Self::Id(id.to_string()),
+            Owner::Member {
+                group,
+                member,
+                lane,
+            } => Self::Member {
+                group: group.to_string(),
+                member_id: member.to_string(),
+                lane: *lane,
+            },
+        }
+    }
+}
+
+impl From<Phase> for TransactionState {
+    fn from(phase: Phase) -> Self {
+        match phase {
+            Phase::Empty => Self::Empty,
+            Phase::Ongoing => Self::Open,
+            Phase::Staging => Self::Staging,
+            Phase::Prepare(Outcome::Commit) => Self::Committing,
+            Phase::Prepare(Outcome::Abort) => Self::Aborting,
+            Phase::Complete(Outcome::Commit) => Self::Committed,
+            Phase::Complete(Outcome::Abort) => Self::Aborted,
+        }
+    }
 }
 
 /// The partitions and groups in a transaction.

@@ -12,7 +12,6 @@ use tokio::time::timeout;
 
 use super::sample::{Broker, Group, Log, Partition, Queue, Queues, Sample, Topic};
 use crate::count::Held;
-use crate::view::group::state_name;
 
 /// Topics and groups that are asked for at a time.
 const ASKED_AT_ONCE: usize = 32;
@@ -72,7 +71,7 @@ async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
 async fn group(admin: &Admin, listed: GroupSummary) -> Result<Group, Error> {
     let mut group = Group {
         id: listed.id.clone(),
-        state: state_name(listed.state),
+        state: listed.state.name(),
         members: listed.members,
         assigned: BTreeSet::new(),
         committed: BTreeMap::new(),

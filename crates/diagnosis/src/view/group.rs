@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use highwater_client::{
-    Admin, Error, GroupCommits, GroupConfig, GroupDescription, GroupKind, GroupState, GroupSummary,
-    Isolation, MemberDescription, MemberState, Offset, TopicPartition, lag,
+    Admin, Error, GroupCommits, GroupConfig, GroupDescription, GroupKind, Isolation,
+    MemberDescription, Offset, TopicPartition, lag,
 };
 use serde::Serialize;
 
@@ -16,22 +16,6 @@ use crate::now_ms;
 
 /// Longer than an election. The client would wait a whole request timeout for a missing leader.
 const LEADER_PATIENCE: std::time::Duration = std::time::Duration::from_secs(8);
-
-/// A group in a list.
-#[derive(Debug, Serialize)]
-pub struct Listed {
-    pub group: String,
-    pub kind: &'static str,
-    pub state: &'static str,
-    /// Only for a group of Kafka's classic protocol.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub classic_protocol_type: Option<String>,
-    pub members: u32,
-    pub committed_partitions: u32,
-    /// Only for a share group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub queues: Option<u32>,
-}
 
 /// A group.
 #[derive(Debug, Serialize)]
@@ -52,7 +36,7 @@ pub struct Group {
     /// The longest that a record waits in any partition.
     pub lag_seconds: Option<f64>,
     pub topics: Vec<Topic>,
-    pub members: Vec<Member>,
+    pub members: Vec<MemberDescription>,
     pub partitions: Vec<Partition>,
     /// Only for a share group.
     #[serde(flatten)]
@@ -68,18 +52,6 @@ pub struct Share {
     /// Those that it sets. They take another right than the rest, so [`Group::ask`] leaves them
     /// out.
     pub configs: Option<Vec<GroupConfig>>,
-}
-
-/// A member.
-#[derive(Debug, Serialize)]
-pub struct Member {
-    pub member: String,
-    pub instance: Option<String>,
-    pub client: String,
-    pub state: &'static str,
-    pub epoch: i64,
-    pub partitions: usize,
-    pub host: Option<String>,
 }
 
 /// The partitions of a topic together.
@@ -115,20 +87,6 @@ pub(super) struct Lag<'a> {
     pub(super) seconds: Option<f64>,
 }
 
-impl From<GroupSummary> for Listed {
-    fn from(group: GroupSummary) -> Self {
-        Self {
-            group: group.id,
-            kind: kind_name(group.kind),
-            state: state_name(group.state),
-            classic_protocol_type: group.classic_protocol_type,
-            members: group.members,
-            committed_partitions: group.committed_partitions,
-            queues: (group.kind == GroupKind::Share).then_some(group.queues),
-        }
-    }
-}
-
 impl Group {
     /// Asks the group's coordinator, and the leaders of its partitions.
     ///
@@ -150,8 +108,8 @@ impl Group {
         let topics = topics(&lags);
         Ok(Self {
             group: group.id,
-            kind: kind_name(group.kind),
-            state: state_name(group.state),
+            kind: group.kind.name(),
+            state: group.state.name(),
             classic_protocol_type: group.classic_protocol_type,
             epoch: group.epoch,
             assignor: group.assignor,
@@ -160,7 +118,7 @@ impl Group {
             lag_accuracy,
             lag_seconds,
             topics,
-            members: group.members.into_iter().map(Member::from).collect(),
+            members: group.members,
             partitions,
             share,
         })
@@ -187,44 +145,6 @@ impl Partition {
             accuracy: self.lag_accuracy,
             seconds: self.lag_seconds,
         }
-    }
-}
-
-impl From<MemberDescription> for Member {
-    fn from(member: MemberDescription) -> Self {
-        Self {
-            member: member.id,
-            instance: member.instance_id,
-            client: member.client_id,
-            host: member.host,
-            state: match member.state {
-                MemberState::Stable => "stable",
-                MemberState::Revoking => "revoking",
-                MemberState::Waiting => "waiting",
-                MemberState::Away => "away",
-                _ => "unknown",
-            },
-            epoch: member.epoch,
-            partitions: member.partitions.len(),
-        }
-    }
-}
-
-fn kind_name(kind: GroupKind) -> &'static str {
-    match kind {
-        GroupKind::Consumer => "consumer",
-        GroupKind::Share => "share",
-        _ => "unknown",
-    }
-}
-
-/// A group's state as one word.
-pub(crate) fn state_name(state: GroupState) -> &'static str {
-    match state {
-        GroupState::Empty => "empty",
-        GroupState::Rebalancing => "reconciling",
-        GroupState::Stable => "stable",
-        _ => "unknown",
     }
 }
 

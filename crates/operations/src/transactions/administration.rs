@@ -1,10 +1,12 @@
 //! Listing, describing and aborting transactions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_cluster::api_error;
 use highwater_coordinator::transaction::{Action, Answer, Command, Error, Owner, Transaction};
 use highwater_net::access::{Caller, Permission, Resource};
+use highwater_proto::description::{PartitionSet, TransactionDescription};
 use highwater_proto::transaction::Producer;
 use highwater_proto::{ApiError, PartitionIndex, TopicId, boxed};
 
@@ -109,6 +111,30 @@ impl Transactions {
         let answer = answer?;
         await_markers(&place, &owner).await;
         Ok(answer == Answer::Done)
+    }
+
+    /// A transaction as clients get it, with the topics that the caller may describe.
+    pub fn description(
+        &self,
+        caller: &Caller,
+        owner: &Owner,
+        transaction: &Transaction,
+    ) -> TransactionDescription {
+        let mut partitions = PartitionSet::default();
+        for topic in self.topics(caller, transaction) {
+            partitions.insert(&topic.name, topic.id, &topic.partitions);
+        }
+        TransactionDescription {
+            owner: owner.into(),
+            producer_id: transaction.producer.id.0,
+            producer_epoch: transaction.producer.epoch.0.into(),
+            writer_id: transaction.last_writer().id.0,
+            state: transaction.phase.into(),
+            timeout: Duration::from_millis(transaction.timeout_ms.into()),
+            age: self.age_ms(transaction).map(Duration::from_millis),
+            partitions,
+            coordinator: self.appender.config.broker_id,
+        }
     }
 
     /// The topics of a transaction that exist and that the caller may describe.

@@ -13,7 +13,6 @@ use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use highwater_client::{Admin, BrokerDescription, Topology, question};
 use highwater_diagnosis::view::cluster::{self, Health, Info};
-use highwater_diagnosis::view::group::Listed;
 use highwater_diagnosis::view::topic::Topic;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -75,7 +74,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         "reports": reports,
         "placement": placement,
         "topics": topics,
-        "groups": groups.map(|all| Vec::from_iter(all.into_iter().map(Listed::from))),
+        "groups": groups,
         "moves": moves,
     });
     write(&path, &bundle).map_err(|error| {

@@ -160,13 +160,13 @@ fn members_table(group: &Group) -> Table {
     ]);
     for member in &group.members {
         table.row([
-            &member.member,
-            &member.instance.as_deref().unwrap_or("-"),
-            &member.client,
+            &member.id,
+            &member.instance_id.as_deref().unwrap_or("-"),
+            &member.client_id,
             &member.host.as_deref().unwrap_or("-"),
-            &member.state,
+            &member.state.name(),
             &member.epoch,
-            &member.partitions,
+            &member.partitions.len(),
         ]);
     }
     table

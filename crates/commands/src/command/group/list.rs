@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::future::join_all;
-use highwater_client::{Admin, CoordinatedGroups, GroupSummary, Reason, question};
-use highwater_diagnosis::view::group::Listed;
+use highwater_client::{Admin, CoordinatedGroups, GroupKind, GroupSummary, Reason, question};
 use highwater_terminal::{Table, counted, near_names};
 use tokio::time::timeout;
 
@@ -41,8 +40,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         let selected: Vec<String> = selected.into_iter().map(str::to_owned).collect();
         groups.retain(|group| selected.contains(&group.id));
     }
-    let listed: Vec<Listed> = groups.into_iter().map(Listed::from).collect();
-    context.answer(|| text(&listed), || &listed)
+    context.answer(|| text(&groups), || &groups)
 }
 
 /// All groups. If some coordinators are unavailable, returns the other groups and reports a
@@ -111,16 +109,20 @@ fn unknown_group(id: &str, known: &[&str]) -> Failure {
     }
 }
 
-fn text(listed: &[Listed]) -> String {
+fn text(groups: &[GroupSummary]) -> String {
     let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "COMMITTED", "KIND", "QUEUES"]);
-    for group in listed {
+    for group in groups {
+        let queues = match group.kind {
+            GroupKind::Share => group.queues.to_string(),
+            _ => "-".to_owned(),
+        };
         table.row([
-            &group.group,
-            &group.state,
+            &group.id,
+            &group.state.name(),
             &group.members,
             &group.committed_partitions,
-            &group.kind,
-            &(group.queues).map_or("-".to_owned(), |count| count.to_string()),
+            &group.kind.name(),
+            &queues,
         ]);
     }
     table.to_string()
@@ -129,6 +131,7 @@ fn text(listed: &[Listed]) -> String {
 #[cfg(test)]
 mod tests {
     use highwater_proto::v1::ListedGroup;
+    use highwater_proto::wire::Wire;
 
     use super::*;
 
@@ -138,7 +141,7 @@ mod tests {
             ..ListedGroup::default()
         });
         let mut answer = CoordinatedGroups::default();
-        answer.groups.extend(groups.map(GroupSummary::from));
+        answer.groups = Wire::decode(groups.collect::<Vec<_>>()).unwrap();
         answer.other_coordinators.extend(elsewhere);
         answer
     }
