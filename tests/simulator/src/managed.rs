@@ -5,8 +5,8 @@
 //! out is simulated: `agent` stands in for a broker's tasks, `reconciling` for its reconciler, and
 //! `moving` for the leaders' part of a move. `operator` adds and removes brokers, moves partitions,
 //! and lets brokers and racks die. `judge` has the checks, and `scale` the run of a large cluster.
-//! `startup` checks the decision of each start. Some runs add `rights` and `upgrades`, others
-//! `recovery`.
+//! `startup` follows and checks the decision of each start. Some runs add `rights` and `upgrades`,
+//! others `recovery`.
 
 mod agent;
 mod cost;
@@ -34,6 +34,7 @@ use highwater_proto::BrokerId;
 use highwater_storage::RaftIndex;
 use operator::Deed;
 pub use scale::{Scaled, run_large};
+use uuid::Uuid;
 
 use crate::Options;
 use crate::chance::Chance;
@@ -41,6 +42,7 @@ use crate::plan::{GroupPlan, NodeId, Peril, Plan, WRITE_ONCE_BYTES};
 use crate::schedule::{SECOND, Time};
 use crate::world::{Event, World};
 
+const CLUSTER_ID: Uuid = Uuid::from_u128(1);
 /// Brokers that are there from the start.
 const FOUNDERS: usize = 3;
 /// Stands for `cluster.balance_after_ms`.

@@ -161,7 +161,6 @@ impl World {
         self.note(format_args!("{id} started"));
         self.schedule.after(first_tick, Event::Tick(id, life));
         if self.plan.is_managed {
-            self.check_start(id)?;
             self.schedule.after(0, Event::Tend(id, life));
         }
         self.start_replicas(id)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_consensus::machine::Role;
-use highwater_consensus::{Members, ReplicaId, ShardOperation};
+use highwater_consensus::{Members, ShardOperation};
 use highwater_controller::membership::{Membership, Step};
 use highwater_controller::{
     Absence, Balancer, CONTROLLER_GROUP, Cause, ClusterImage, ClusterView, Command, Disks,
@@ -17,7 +17,8 @@ use uuid::Uuid;
 
 use super::moving::Moving;
 use super::reconciling::Reconciling;
-use super::{CALM, DEAD_AFTER, SEGMENT_BYTES, broker_of, node_of, since};
+use super::startup::StartKind;
+use super::{CALM, CLUSTER_ID, DEAD_AFTER, SEGMENT_BYTES, broker_of, node_of, since};
 use crate::bug::Bug;
 use crate::counts::Counter;
 use crate::node::Placed;
@@ -37,6 +38,8 @@ const MEMBERSHIP_PACE: u32 = 10;
 #[derive(Default)]
 pub(crate) struct Agent {
     pub(crate) view: Arc<ClusterView>,
+    /// `None` while the start waits.
+    pub(super) start: Option<StartKind>,
     has_replica: bool,
     pub(super) reconciling: Reconciling,
     pub(super) moving: Moving,
@@ -79,7 +82,7 @@ pub(super) fn registration(id: NodeId, life: u64, rack: Option<String>) -> Regis
 
 pub(super) fn founding(founder: Registration, feature_level: u32) -> Command {
     Command::Found {
-        cluster_id: Uuid::from_u128(1),
+        cluster_id: CLUSTER_ID,
         feature_level,
         founder,
     }
@@ -108,7 +111,10 @@ impl World {
         if self.bug == Some(Bug::OrphansDeleted) && image.cluster_id().is_none() {
             self.delete_all_replicas(id);
         }
-        self.start_controller(id);
+        let Some(start) = self.follow_start(id)? else {
+            return Ok(());
+        };
+        self.start_controller(id, start);
         self.lead(id, &image);
         if image
             .broker(me.id)
@@ -122,7 +128,9 @@ impl World {
             return self.reconcile(id, &image);
         }
         let command = match self.management.newest.cluster_id() {
-            None if id == NodeId(0) => founding(me, self.management.programs.first_level()),
+            None if start == StartKind::Bootstrap => {
+                founding(me, self.management.programs.first_level())
+            }
             _ => Command::RegisterBroker(me),
         };
         self.ask(id, &command);
@@ -138,10 +146,14 @@ impl World {
     }
 
     /// Starts a broker's replica of the controller, once it has been given one.
-    fn start_controller(&mut self, id: NodeId) {
-        let given = self.management.newest.broker(broker_of(id));
-        let given = given.map(|broker| broker.controller_replica);
-        let replica: Option<ReplicaId> = given.or((id == NodeId(0)).then_some(FOUNDING_REPLICA));
+    fn start_controller(&mut self, id: NodeId, start: StartKind) {
+        let replica = match start {
+            StartKind::Bootstrap => Some(FOUNDING_REPLICA),
+            StartKind::Join | StartKind::Resume => {
+                let registered = self.management.newest.broker(broker_of(id));
+                registered.map(|broker| broker.controller_replica)
+            }
+        };
         let (Some(replica), Some(process)) = (replica, &mut self.nodes[id.0].process) else {
             return;
         };

@@ -1,8 +1,10 @@
-//! Runs the product's decision of a start whenever a broker starts.
+//! Starts a broker as the product's `decide` says.
 //!
-//! The peers that are in reach respond at once, from their current state. The same peers also
-//! respond to two starts that could have happened instead: with a stale data directory, and with an
-//! empty one. Nothing here draws a random value, takes virtual time or touches a disk.
+//! The peers that are in reach respond at once, from their current state, and queries take no
+//! virtual time. The same peers also respond to two starts that could have happened instead: with a
+//! stale data directory, and with an empty one. Nothing here draws a random value.
+
+use std::collections::BTreeSet;
 
 use highwater_cluster::peer::Address;
 use highwater_cluster::startup::{
@@ -14,7 +16,7 @@ use highwater_proto::BrokerId;
 use highwater_storage::Starts;
 use uuid::Uuid;
 
-use super::{FOUNDERS, broker_of, node_of};
+use super::{CLUSTER_ID, FOUNDERS, broker_of, node_of};
 use crate::bug::Bug;
 use crate::plan::NodeId;
 use crate::process::Process;
@@ -24,27 +26,55 @@ use crate::world::World;
 /// The UUID of a data directory that replaces a lost one.
 const NEW_DIRECTORY: Uuid = Uuid::from_u128(u128::MAX);
 
+/// How a process gets its replica of the controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartKind {
+    Bootstrap,
+    Join,
+    Resume,
+}
+
 impl World {
-    /// Checks the decisions for a process that has just opened its data directory.
-    pub(crate) fn check_start(&self, id: NodeId) -> Checked {
+    /// How the broker's process starts; `None` while it must wait. A waiting process decides anew
+    /// at the next call.
+    pub(super) fn follow_start(&mut self, id: NodeId) -> Checked<Option<StartKind>> {
         let node = &self.nodes[id.0];
         let Some(process) = &node.process else {
-            return Ok(());
+            return Ok(None);
         };
-        if self.management.is_hollow {
-            return Ok(());
+        if process.agent.start.is_some() {
+            return Ok(process.agent.start);
         }
         let directory = self.directory(id, process);
         let decision = self.decide_start(directory.clone(), node.life);
-        if directory.cluster_id.is_none() {
-            self.check_bootstrap(id, &decision)?;
-        } else if matches!(decision, Decision::Resume(_)) {
-            self.check_stale_start(id, &directory)?;
-        } else {
-            let detail = format!("{id} has an intact directory and decides {decision:?}");
-            return broken(Check::StartIsSafe, detail);
+        let start = match (&decision, directory.cluster_id) {
+            (Decision::Wait { .. }, None) => None,
+            (Decision::Bootstrap, None) => Some(StartKind::Bootstrap),
+            (Decision::Join { .. }, None) => Some(StartKind::Join),
+            (Decision::Resume(_), Some(_)) => Some(StartKind::Resume),
+            // No simulated directory is a copy, stale or lost, so no start may be refused or give
+            // up its replica.
+            _ => {
+                let detail = format!("{id} has an intact directory and decides {decision:?}");
+                return broken(Check::StartIsSafe, detail);
+            }
+        };
+        self.check_bootstrap(id, &decision)?;
+        if !self.management.is_hollow {
+            self.check_other_starts(id, &directory)?;
         }
-        let empty = Directory::empty(directory.broker, NEW_DIRECTORY, node.life, seeds());
+        if let Some(process) = &mut self.nodes[id.0].process {
+            process.agent.start = start;
+        }
+        Ok(start)
+    }
+
+    /// Checks the decisions that the broker would make with a stale or an empty directory.
+    fn check_other_starts(&self, id: NodeId, directory: &Directory) -> Checked {
+        if directory.cluster_id.is_some() {
+            self.check_stale_start(id, directory)?;
+        }
+        let empty = Directory::empty(directory.broker, NEW_DIRECTORY, directory.run_id, seeds());
         self.check_bootstrap(id, &self.decide_start(empty, 1))
     }
 
@@ -112,6 +142,7 @@ impl World {
         directory.controller_replica = process.aside().find(|stored| *stored == replica);
         // A broker records its cluster only once its controller log is durable.
         if registered.is_none() || directory.controller_replica.is_none() {
+            directory.seeds = self.seeds_to_join();
             return directory;
         }
         directory.cluster_id = image.cluster_id();
@@ -127,17 +158,32 @@ impl World {
         directory
     }
 
+    /// The founders and all members. The founders may have left, so the operator names the others
+    /// too for a broker that has yet to join.
+    fn seeds_to_join(&self) -> Vec<Seed> {
+        let mut brokers: BTreeSet<_> = seeds().iter().map(|seed| seed.broker).collect();
+        brokers.extend(self.management.newest.brokers().map(|broker| broker.id));
+        brokers.into_iter().map(seed).collect()
+    }
+
     /// The response of `broker` to a process that starts on the directory `asking`.
     fn describe(&self, asking: &Directory, broker: BrokerId) -> Option<Description> {
         let peer = node_of(broker);
         let process = self.reachable_process(node_of(asking.broker), peer)?;
+        // A real founder reports its cluster only once that exists. A simulated one does so as soon
+        // as it bootstraps, so the requests to join also race with the bootstrap.
+        let cluster_id = if process.agent.start == Some(StartKind::Bootstrap) {
+            Some(CLUSTER_ID)
+        } else {
+            self.cluster_of(peer)
+        };
         let mut description = Description {
             broker,
             directory_id: directory_id(broker),
             run_id: self.nodes[peer.0].life,
-            cluster_id: self.cluster_of(peer),
+            cluster_id,
             seeds: seeds(),
-            is_empty: self.cluster_of(peer).is_none(),
+            is_empty: cluster_id.is_none(),
             caller: None,
             known_start: known_start(process, asking),
         };

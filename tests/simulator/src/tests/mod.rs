@@ -72,6 +72,18 @@ fn reach(counts: &mut Counts, counter: Counter, options: &Options) {
     }
 }
 
+/// Fails if a counter is zero, unless another test covers it.
+fn assert_each_state_is_reached(counts: &Counts) {
+    let elsewhere = [
+        &queued::COUNTERS[..],
+        &held::COUNTERS[..],
+        &lossy::COUNTERS[..],
+    ]
+    .concat();
+    let is_covered = |it: &Counter| counts[*it] > 0 || elsewhere.contains(it);
+    assert!(Counter::ALL.iter().all(is_covered), "{counts}");
+}
+
 fn with(change: impl FnOnce(&mut Options)) -> Options {
     let mut options = Options::default();
     change(&mut options);
@@ -128,11 +140,15 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
         (Counter::RepairedWhileFilling, &usual),
         (Counter::OverruledProposals, &usual),
         (Counter::TrimsAhead, &usual),
+        (Counter::RemovedBrokers, &managed),
+        (Counter::ReplacingMoves, &managed),
         (Counter::RaisedLevels, &administered),
         (Counter::HeldBackLevels, &administered),
         (Counter::RefusedOldBrokers, &administered),
         (Counter::AbandonedBatches, &recovered),
         (Counter::RecoveriesAmidMoves, &recovered),
+        (Counter::RepeatedRecoveries, &recovered),
+        (Counter::ReturnedReplicas, &recovered),
         (Counter::RereadRegistries, &schemas),
         (Counter::ReplacedLeadersAsked, &ends),
         (Counter::TailCopies, &tiered),
@@ -140,14 +156,7 @@ fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     ] {
         reach(&mut counts, counter, options);
     }
-    let elsewhere = [
-        &queued::COUNTERS[..],
-        &held::COUNTERS[..],
-        &lossy::COUNTERS[..],
-    ]
-    .concat();
-    let is_covered = |it: &Counter| counts[*it] > 0 || elsewhere.contains(it);
-    assert!(Counter::ALL.iter().all(is_covered), "{counts}");
+    assert_each_state_is_reached(&counts);
     assert!(counts[Counter::Handovers] > 80, "{counts}");
 }
 
