@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use futures::future::BoxFuture;
 use highwater_auth::scram::Hash;
 use highwater_auth::{Mechanism, Secret};
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, Reason};
-use tokio::task::spawn_blocking;
 
 /// A password or a source of tokens, for
 /// [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). To log in with a

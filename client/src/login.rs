@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_auth::{Malformed, Secret, sasl, scram};
+use highwater_proto::task::{spawn, spawn_blocking};
 use highwater_proto::v1::auth_service_client::AuthServiceClient;
 use highwater_proto::v1::{LoginRequest, LoginResponse};
 use highwater_proto::{ApiError, Reason};
@@ -96,7 +97,7 @@ impl Login {
         let header = HeaderValue::try_from(format!("Bearer {}", granted.session_token));
         let mut header = header.map_err(|_| invalid(Malformed("the session token is invalid")))?;
         header.set_sensitive(true);
-        let renewal = AbortOnDropHandle::new(tokio::spawn(stream.renew(granted.lifetime_ms)));
+        let renewal = AbortOnDropHandle::new(spawn(stream.renew(granted.lifetime_ms)));
         Ok(Arc::clone(
             current.insert(Arc::new(Session { header, renewal })),
         ))
@@ -156,7 +157,7 @@ impl LoginStream {
         let challenge = self.step(&client.first_message()).await?.message;
         let challenge = client.challenge(&challenge).map_err(invalid)?;
         let (salt, iterations) = (challenge.salt.clone(), challenge.iterations);
-        let salted = tokio::task::spawn_blocking(move || password.salted(salt, iterations)).await;
+        let salted = spawn_blocking(move || password.salted(salt, iterations)).await;
         let (proof, expected) = client.respond(&challenge, &salted.map_err(|_| interrupted())?);
         let granted = self.step(&proof).await?;
         expected.check(&granted.message).map_err(invalid)?;

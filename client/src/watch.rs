@@ -9,6 +9,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
+use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::runtime::{self, Handle};
 use tokio::sync::watch;
@@ -38,7 +39,7 @@ impl Watch {
             return None;
         }
         let request = cluster.watches.request(&cluster, topics);
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let mut news = request.news.clone();
             while news.changed().await.is_ok() {
                 on_news();
@@ -76,7 +77,7 @@ impl Watches {
             .unwrap_or_else(|| {
                 let (tell, news) = watch::channel(());
                 let following = follow(Arc::clone(cluster), topics, move || tell.send_replace(()));
-                let task = AbortOnDropHandle::new(tokio::spawn(following));
+                let task = AbortOnDropHandle::new(spawn(following));
                 let request = Arc::new(Request { news, task });
                 // Ended requests are swept only when the map would grow.
                 if requests.len() == requests.capacity() {

@@ -1,7 +1,7 @@
 //! The protocol of Highwater: gRPC messages, ids, error codes and the record batch codec.
 //!
 //! This crate knows no other crate of the workspace. It is pure, except that [`rpc`] makes calls
-//! over the connections that it is given.
+//! over the connections that it is given, and [`task`] spawns the work that it is given.
 
 pub mod batch;
 mod collect_tree;
@@ -15,6 +15,7 @@ pub mod queue;
 mod re2;
 mod reason;
 pub mod rpc;
+pub mod task;
 mod topic_name;
 pub mod transaction;
 pub mod wire;

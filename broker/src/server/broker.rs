@@ -19,6 +19,7 @@ use highwater_net::tls::Tls;
 use highwater_net::{Listener, Owners};
 use highwater_node::{Error, Node};
 use highwater_proto::BrokerId;
+use highwater_proto::task::{join_all, spawn};
 use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
 use tokio::task::JoinHandle;
@@ -133,7 +134,7 @@ impl Broker {
             Ok(node) => node,
             Err(error) => {
                 stop.cancel();
-                futures::future::join_all(servers).await;
+                join_all(servers).await;
                 return Err(error);
             }
         };
@@ -287,7 +288,7 @@ impl Broker {
         self.node.hand_over().await;
         self.stop.token().cancel();
         let watching = self.servers.pop();
-        let ending = futures::future::join_all(self.servers);
+        let ending = join_all(self.servers);
         let mut ending = std::pin::pin!(ending);
         if tokio::time::timeout(self.grace, &mut ending).await.is_err() {
             warn!("some requests did not end in time and are cut off (server.shutdown_grace_ms)");
@@ -356,9 +357,9 @@ fn begin_serving(
 ) -> Vec<JoinHandle<()>> {
     let probes = http.map(|http| {
         let probes = highwater_http::serve(http, Arc::clone(pages), stop.clone());
-        tokio::spawn(unless_aborted(abort.clone(), probes))
+        spawn(unless_aborted(abort.clone(), probes))
     });
-    let watching = tls.map(|tls| tokio::spawn(tls.watch(stop.clone())));
+    let watching = tls.map(|tls| spawn(tls.watch(stop.clone())));
     probes.into_iter().chain(watching).collect()
 }
 

@@ -19,6 +19,7 @@ use highwater_net::{Connections, GateLayer, ListenerName, Stalls};
 use highwater_node::Node;
 use highwater_operations::GroupLags;
 use highwater_proto::BrokerId;
+use highwater_proto::task::spawn;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
@@ -119,7 +120,7 @@ impl Opening<'_> {
             self.stop,
         );
         highwater_grpc::report_health(&health, ServingStatus::Serving).await;
-        let serving = tokio::spawn(unless_aborted(self.abort.clone(), serving));
+        let serving = spawn(unless_aborted(self.abort.clone(), serving));
         Open {
             health,
             servers: [serving, kafka, web, watching],
@@ -148,7 +149,7 @@ impl Opening<'_> {
     }
 
     fn spawn(&self, server: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-        tokio::spawn(unless_aborted(self.abort.clone(), server))
+        spawn(unless_aborted(self.abort.clone(), server))
     }
 
     /// Spawns the background tasks, which run until the last request has ended.
@@ -171,7 +172,7 @@ impl Opening<'_> {
         let sessions = Arc::clone(&operations.authenticator).run(Arc::clone(&self.node.health));
         let sessions = unless_aborted(self.abort.clone(), sessions);
         let queues = Arc::clone(&operations.queues).keep();
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::join!(stalls, audit, rules, sessions, secrets, queues);
         })
     }

@@ -7,6 +7,7 @@ use highwater_access::{
     RuleFilter, RulesChange, User, UserAction, Verifier,
 };
 use highwater_auth::Secret;
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::wire::Wire;
 use highwater_proto::{boxed, v1};
 
@@ -239,7 +240,5 @@ async fn derive(current: User, password: Secret) -> Result<Vec<Verifier>, Error>
     let mut salts = highwater_access::Salts::default();
     getrandom::fill(salts.as_flattened_mut()).expect("the operating system has random numbers");
     let deriving = move || current.next_verifiers(&password, salts);
-    tokio::task::spawn_blocking(deriving)
-        .await
-        .map_err(|_| Error::Closed)
+    spawn_blocking(deriving).await.map_err(|_| Error::Closed)
 }

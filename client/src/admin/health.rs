@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_proto::description::{BrokerDescription, BrokerStatus, Finding, HealthState};
 use highwater_proto::election::Election;
+use highwater_proto::task::join_all;
 use highwater_proto::{FindingReason, TopicPartition, boxed};
 use tokio::time::timeout;
 

@@ -8,9 +8,10 @@ use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use highwater_proto::description::{BrokerDescription, BrokerStatus};
 use highwater_proto::election::Election;
+use highwater_proto::task::join_all;
 use highwater_proto::{boxed, v1};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

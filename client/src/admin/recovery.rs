@@ -1,6 +1,6 @@
 //! Recovery of partitions that lost the majority of their replicas.
 
-use futures::future::join_all;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, Reason, boxed, v1};
 
 use super::Admin;

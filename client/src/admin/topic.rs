@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::join_all;
 use highwater_proto::description::{
     BrokerDescription, PartitionDescription, ReplicaState, TopicDescription,
 };
+use highwater_proto::task::join_all;
 use highwater_proto::{BrokerId, CollectTree as _, TopicId, boxed, v1};
 
 use super::{Admin, decode, prevailing_view};

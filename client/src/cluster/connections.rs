@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use highwater_proto::task::spawn_on;
 use tokio::runtime::{self, Handle};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -100,7 +101,7 @@ impl Connections {
             .entry(runtime.id())
             .or_insert_with(|| OfRuntime {
                 lines: HashMap::new(),
-                sentinel: AbortOnDropHandle::new(runtime.spawn(std::future::pending())),
+                sentinel: AbortOnDropHandle::new(spawn_on(&runtime, std::future::pending())),
             });
         let key = (address.to_owned(), *slot.0);
         let tls = self.tls.as_ref().map(|(tls, _)| tls);

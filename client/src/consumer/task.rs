@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use highwater_proto::ApiError;
+use highwater_proto::task::{spawn, spawn_on};
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -60,7 +61,10 @@ impl Task {
     /// Runs until the handle is dropped, with the consumer. Not `async`, so that the task is
     /// compiled once instead of in each crate that builds a consumer.
     pub(super) fn spawn(self) -> Result<AbortOnDropHandle<()>, Error> {
-        Ok(AbortOnDropHandle::new(current_runtime()?.spawn(self.run())))
+        Ok(AbortOnDropHandle::new(spawn_on(
+            &current_runtime()?,
+            self.run(),
+        )))
     }
 
     async fn run(mut self) {
@@ -139,7 +143,7 @@ impl Task {
         for planned in plan.locates {
             let place = planned.cursor.place;
             let locating = locate(Arc::clone(&self.shared), Arc::clone(&self.cluster), planned);
-            let task = AbortOnDropHandle::new(tokio::spawn(locating));
+            let task = AbortOnDropHandle::new(spawn(locating));
             self.locates.insert(place, task);
         }
         plan.wake_at
@@ -154,7 +158,7 @@ impl Task {
             open,
             news: Arc::clone(&news),
         };
-        let task = AbortOnDropHandle::new(tokio::spawn(subscription.run()));
+        let task = AbortOnDropHandle::new(spawn(subscription.run()));
         self.subscriptions
             .insert(id, OpenSubscription { news, task });
     }

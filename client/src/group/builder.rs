@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use highwater_proto::task::spawn_on;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -336,13 +337,10 @@ impl GroupConsumerBuilder {
             ),
         };
         let stop = CancellationToken::new();
-        let heartbeats = self
-            .cluster
-            .heartbeat_thread
-            .runtime()?
-            .spawn(task.run(stop.clone()));
+        let heartbeat_runtime = self.cluster.heartbeat_thread.runtime()?;
+        let heartbeats = spawn_on(&heartbeat_runtime, task.run(stop.clone()));
         let stop = stop.drop_guard();
-        let presence = runtime.spawn(async move {
+        let presence = spawn_on(&runtime, async move {
             let _stop = stop;
             std::future::pending().await
         });

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures::future::join_all;
 use futures::task::AtomicWaker;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, Reason, v1};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::batch::Compression;
+use highwater_proto::task::spawn_on;
 use highwater_proto::wire::Wire;
 use highwater_proto::{REMEMBERED_BATCHES, v1};
 use tokio_util::task::AbortOnDropHandle;
@@ -251,7 +252,7 @@ impl ProducerBuilder {
         );
         task.transaction = transaction;
         task.override_owner = self.override_owner;
-        let task = AbortOnDropHandle::new(runtime.spawn(task.run()));
+        let task = AbortOnDropHandle::new(spawn_on(&runtime, task.run()));
         let running = Arc::new(Running {
             shared: Arc::clone(&shared),
             task,

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures::future::BoxFuture;
 use highwater_proto::batch::{self, BatchBuilder, Compression, Compressor};
+use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, BrokerId, Reason, v1};
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
@@ -227,7 +228,7 @@ impl Task {
             id,
             requests,
             outbox: VecDeque::new(),
-            _task: AbortOnDropHandle::new(tokio::spawn(conversation.run(queue))),
+            _task: AbortOnDropHandle::new(spawn(conversation.run(queue))),
         }
     }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use highwater_proto::batch::BatchBuilder;
 use highwater_proto::description::TransactionOwner;
+use highwater_proto::task::spawn_on;
 use highwater_proto::{ApiError, Offset, Reason, TopicPartition, v1};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -309,7 +310,7 @@ impl Drop for Transaction {
             return;
         };
         // If this gives up, the next transaction or the coordinator's timeout does the rest.
-        self.runtime.spawn(async move {
+        spawn_on(&self.runtime, async move {
             let finished = tokio::time::timeout(session.request_timeout(), session.finish()).await;
             tracing::debug!(?finished, "ended a dropped transaction");
         });

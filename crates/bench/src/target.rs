@@ -7,9 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use clap::Args;
 use highwater_client::Client;
+use highwater_proto::task::spawn_blocking;
 use serde::Serialize;
 use tempfile::TempDir;
-use tokio::task::spawn_blocking;
 
 use crate::error::Error;
 use crate::probe::{self, Limits};

@@ -8,6 +8,7 @@ use clap::Args;
 use highwater_auth::scram::Hash;
 use highwater_auth::{Mechanism, Secret};
 use highwater_client::Credentials;
+use highwater_proto::task::spawn_blocking;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
@@ -165,7 +166,7 @@ async fn token_from(command: String) -> io::Result<String> {
             .stderr(Stdio::inherit())
             .output()
     };
-    let output = tokio::task::spawn_blocking(run).await??;
+    let output = spawn_blocking(run).await??;
     if !output.status.success() {
         return Err(io::Error::other(format!(
             "the token command failed ({})",

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use futures::future::join_all;
 use highwater_client::election::Election;
 use highwater_client::question::{self, ANSWER_LIMIT};
 use highwater_client::{
@@ -12,6 +11,7 @@ use highwater_client::{
     PartitionPlacement, QueueDescription, Reason, ReplicaState, Silence, TopicDescription,
     TopicPartition, Topology, TransactionDescription, merge_topic_views,
 };
+use highwater_proto::task::join_all;
 
 use crate::age::millis;
 use crate::facts::{

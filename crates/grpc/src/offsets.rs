@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use futures::future::join_all;
 use highwater_net::access::Caller;
 use highwater_operations::{
     ElectionWait, FoundOffset, Isolation, LOOKUPS_AT_ONCE, OffsetAt, Reader, within,
 };
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, v1};
 use highwater_storage::Offset;
 use tonic::{Request, Response, Status};

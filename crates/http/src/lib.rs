@@ -15,6 +15,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_net::http1::{self, HeaderLimits};
 use highwater_net::{Connection, Listener};
+use highwater_proto::task::spawn_blocking;
 use http::header::{HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::Full;
@@ -110,7 +111,7 @@ async fn render_aside(
     path: &str,
     render: impl FnOnce() -> Response<Full<Bytes>> + Send + 'static,
 ) -> Response<Full<Bytes>> {
-    let rendered = tokio::task::spawn_blocking(render).await;
+    let rendered = spawn_blocking(render).await;
     rendered.unwrap_or_else(|error| {
         warn!(%error, path, "an HTTP page could not be made");
         let text = "the page could not be made; the log of the broker says why\n".to_owned();

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::Arc;
 
-use futures::future::join_all;
 use highwater_config::Config;
 use highwater_kafka::ErrorCode;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, Reason};
 
 use super::call::Call;
@@ -27,8 +27,9 @@ pub(super) async fn for_each<K, T, R, F>(
     work: impl Fn(K, T) -> F,
 ) -> Vec<(K, Result<R, ApiError>)>
 where
-    K: Clone + Eq + Hash,
-    F: Future<Output = Result<R, ApiError>>,
+    K: Clone + Eq + Hash + Send,
+    R: Send,
+    F: Future<Output = Result<R, ApiError>> + Send,
 {
     let mut items = screen(items, config.admin.max_items).into_iter();
     let mut outcomes = Vec::with_capacity(items.len());

@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use futures::future::join_all;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
     EpochEndOffset, ListOffsetsPartitionResponse, ListOffsetsRequest, ListOffsetsResponse,
@@ -13,6 +12,7 @@ use highwater_operations::{
     ElectionWait, FoundOffset, Groups, Isolation, LOOKUPS_AT_ONCE, OFFSETS_TOPIC, OffsetAt,
     PartitionName, Reader, within,
 };
+use highwater_proto::task::join_all;
 
 use super::call::Call;
 use super::{ids, items, offsets_topic};

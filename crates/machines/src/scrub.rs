@@ -1,5 +1,6 @@
 //! Scrubbing a log without blocking the caller's thread.
 
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::Scrub;
 
 /// Bytes of one step.
@@ -11,7 +12,7 @@ const STEP_BYTES: u64 = 1 << 20;
 /// Why a file cannot be opened.
 pub async fn scrub_step(mut scrub: Scrub) -> Result<(Scrub, u64), String> {
     let step = move || scrub.step(STEP_BYTES).map(|bytes| (scrub, bytes));
-    match tokio::task::spawn_blocking(step).await {
+    match spawn_blocking(step).await {
         Ok(stepped) => stepped.map_err(|error| error.to_string()),
         Err(panic) => Err(panic.to_string()),
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use highwater_controller::{ClusterImage, ClusterView};
+use highwater_proto::task::spawn;
 use highwater_storage::mutex::lock;
 use highwater_storage::{LogId, RaftIndex};
 use tokio::sync::Semaphore;
@@ -57,7 +58,7 @@ impl Verifications {
             partition.is_none_or(|at| at.epoch != epoch || at.reassignment.is_none())
         };
         let (all, here, mut images) = (self.clone(), Arc::clone(here), cluster.watch());
-        tokio::spawn(async move {
+        spawn(async move {
             let verifying = async {
                 all.until_whole(here).await;
                 lock(&all.begun).insert(key, true);

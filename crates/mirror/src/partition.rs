@@ -11,6 +11,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use highwater_proto::batch::set_producer;
+use highwater_proto::task::spawn_blocking;
 
 use self::freshness::Freshness;
 use crate::checkpoint::Checkpoint;
@@ -265,8 +266,7 @@ impl<'a> PartitionCopy<'a> {
             fetched.batches.retain(|batch| !origin.has_copied(batch));
         }
         let keeps = position.keeps_offsets;
-        let repacked =
-            tokio::task::spawn_blocking(move || repack(fetched, next, limit, keeps)).await;
+        let repacked = spawn_blocking(move || repack(fetched, next, limit, keeps)).await;
         let (batches, next_source) =
             repacked.map_err(|error| Error::permanent(error.to_string()))??;
         if !batches.is_empty() {

@@ -17,6 +17,7 @@ use std::time::Duration;
 pub use change::{Change, audited, audited_each};
 use highwater_config::AUDIT_TARGET;
 use highwater_consensus::Clock;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::mutex::lock;
 use prometheus::IntCounter;
 use repetitions::Repetitions;
@@ -181,7 +182,7 @@ impl Audit {
         let lines = std::mem::take(&mut *lock(&self.0.lines));
         if let Some(file) = self.0.file.clone().filter(|_| !lines.is_empty()) {
             let text = lines.join("\n") + "\n";
-            let written = tokio::task::spawn_blocking(move || append(&file, &text)).await;
+            let written = spawn_blocking(move || append(&file, &text)).await;
             match written.map_err(io::Error::from).flatten() {
                 Ok(()) => return,
                 Err(error) => warn!(%error, "cannot write to audit.file; its lines follow here"),

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_cluster::peer::{Peers, describe};
 use highwater_config::{AuthConfig, AuthMethod};
 use highwater_net::health::{Health, HealthState, finding};
+use highwater_proto::task::join_all;
 use highwater_proto::{CollectTree as _, FindingReason};
 
 use super::tasks;

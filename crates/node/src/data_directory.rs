@@ -9,6 +9,7 @@ use highwater_config::Config;
 use highwater_consensus::{Members, ReplicaId};
 use highwater_controller::{ControllerLogs, is_controller_log};
 use highwater_net::health::{HealthFinding, HealthState, finding};
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{BrokerId, CollectTree as _, FindingReason};
 use highwater_storage::fs::Fs;
 use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
@@ -63,7 +64,7 @@ impl Recovered {
 /// Opens the data directory on a thread that may block.
 pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, Error> {
     let storage = config.storage.to_storage();
-    let opened = tokio::task::spawn_blocking(move || -> highwater_storage::Result<_> {
+    let opened = spawn_blocking(move || -> highwater_storage::Result<_> {
         let mut random = rand::rng();
         let seed: u64 = random.random();
         let mut generator: rand::rngs::StdRng = rand::SeedableRng::seed_from_u64(seed);

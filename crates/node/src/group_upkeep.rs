@@ -14,6 +14,7 @@ use highwater_machines::{self as replica, Hosted, HostedCoordinator};
 use highwater_net::health::{Health, HealthFinding, HealthState, finding};
 use highwater_partition::PartitionRole;
 use highwater_proto::FindingReason;
+use highwater_proto::task::join_all;
 use highwater_storage::Term;
 use tokio::time::Instant;
 use tracing::{debug, warn};
@@ -76,7 +77,7 @@ pub(super) async fn run(
                 (coordinator.partition.group, told, has_evicted)
             }
         });
-        let looked = futures::future::join_all(looked).await;
+        let looked = join_all(looked).await;
         told.clear();
         for (group, last, has_evicted) in looked {
             told.insert(group, last);

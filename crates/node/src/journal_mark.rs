@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::Store;
-use tokio::task::spawn_blocking;
 
 use super::tasks::every;
 

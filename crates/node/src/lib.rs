@@ -63,6 +63,7 @@ use highwater_net::health::{Health, HealthState, Readiness, finding};
 use highwater_net::metrics::Metrics;
 use highwater_proto::FindingReason;
 use highwater_proto::boxed;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::Identity;
 use highwater_storage::fs::Fs;
 use start::Running;
@@ -159,7 +160,7 @@ impl Node {
         self.tasks.stop().await;
         self.hosted.clear();
         let engine = self.engine;
-        if let Err(error) = tokio::task::spawn_blocking(move || engine.stop()).await {
+        if let Err(error) = spawn_blocking(move || engine.stop()).await {
             warn!(%error, "the shards did not stop cleanly");
         }
     }
@@ -207,7 +208,7 @@ async fn blocking<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> highwater_storage::Result<T> + Send + 'static,
 ) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = spawn_blocking(work).await;
     let done = done.map_err(|error| Error::Panicked {
         what,
         reason: error.to_string(),

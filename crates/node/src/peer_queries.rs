@@ -1,11 +1,11 @@
 //! Sends the queries of a starting broker to its peers.
 
-use futures::future::join_all;
 use highwater_cluster::peer::{Peers, Stranger};
 use highwater_cluster::startup::{Description, PeerView, Query};
 use highwater_config::ClusterConfig;
 use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{DescribeRequest, DescribeResponse};
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId};
 use uuid::Uuid;
 

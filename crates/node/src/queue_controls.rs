@@ -9,12 +9,12 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_cluster::{Coordination, QueueLeaders};
 use highwater_coordinator::share::{Action, Outcome, Receipt, Request};
 use highwater_coordinator::{Command, PendingControl};
 use highwater_machines::HostedCoordinator;
 use highwater_partition::PartitionRole;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::{AbortHandle, JoinSet};

@@ -11,6 +11,7 @@ use highwater_cluster::peer::Peers;
 use highwater_consensus::Shards;
 use highwater_machines::GroupMachine;
 use highwater_net::health::Health;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::{Pressure, Space};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +54,7 @@ impl Room {
     /// Frees all space that is not needed.
     async fn make_room(&self) {
         let health = Arc::clone(&self.health);
-        let tending = tokio::task::spawn_blocking(move || health.store().tend_space());
+        let tending = spawn_blocking(move || health.store().tend_space());
         match tending.await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => warn!(%error, "cannot free the space of unused files"),

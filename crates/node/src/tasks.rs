@@ -35,7 +35,8 @@ impl Tasks {
     where
         W: Future<Output = ()> + Send + 'static,
     {
-        self.running.spawn(work(self.stop.token().clone()));
+        let work: BoxFuture<'static, ()> = Box::pin(work(self.stop.token().clone()));
+        self.running.spawn(work);
     }
 
     /// Stops them, and waits until all have ended.

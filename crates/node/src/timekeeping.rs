@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::trusted_clock::{Doubt, TrustedClock, clock_finding};
 use highwater_net::health::Health;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::Store;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -66,7 +67,7 @@ impl Timekeeping {
             return false;
         };
         let store = Arc::clone(&self.store);
-        let noted = tokio::task::spawn_blocking(move || store.note_time(now.0)).await;
+        let noted = spawn_blocking(move || store.note_time(now.0)).await;
         if let Ok(Err(error)) = noted {
             // The next start waits a little longer until it trusts its clock.
             debug!(%error, "cannot record the time in the data directory");

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{MAX_QUESTIONS, measure_lags_on};
 use highwater_consensus::{ReplicaId, ShardOperation};
@@ -17,6 +16,7 @@ use highwater_machines::{Hosted, HostedPartition};
 use highwater_partition::PartitionRole;
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_storage::{Offset, Store};
 use tracing::debug;
 

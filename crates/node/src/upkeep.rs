@@ -18,8 +18,8 @@ use highwater_partition::retention::{
     Appended, SegmentAges, expired_below, new_log_start, should_roll, wants_note,
 };
 use highwater_partition::{Command, PartitionRole, Response, TrimTo};
+use highwater_proto::task::spawn_blocking;
 use highwater_topic::TopicConfig;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::{debug, info};
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_access::{
     Actor, Change, Delta, Effect, Explanation, Login, Outcome, Policy, Quota, QuotaEntity, Rule,
     RuleFilter, User, UserAction, Verifier,
@@ -19,6 +18,7 @@ use highwater_consensus::Clock;
 use highwater_controller::{Command, Response};
 use highwater_net::access::{Authorizer, Caller, Permission, Resource};
 use highwater_net::audit::{Audit, Event};
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, Reason, boxed};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

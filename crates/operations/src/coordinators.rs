@@ -7,7 +7,6 @@ mod watermarks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_cluster::api_error;
 use highwater_cluster::peer::Peers;
 use highwater_cluster::{ControllerClient, Partitions};
@@ -17,6 +16,7 @@ use highwater_controller::{self as controller, Topic};
 use highwater_coordinator::{self as coordinator, Command, coordinator_of};
 use highwater_machines::{self as replica, HostedCoordinator};
 use highwater_partition::PartitionRole;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId};
 pub(crate) use items::Items;
 pub use lag::{GroupLags, MeasuredGroups, PartitionLag};

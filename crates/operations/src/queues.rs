@@ -26,6 +26,7 @@ use highwater_consensus::Clock;
 use highwater_machines::HostedPartition;
 use highwater_net::access::Authorizer;
 use highwater_partition::queue::Holder;
+use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, Reason, TopicIdPartition};
 use highwater_storage::LogId;
 use highwater_storage::mutex::lock;
@@ -163,7 +164,9 @@ impl Queues {
         feeders.insert(id, sender);
         let feeder = Feeder::new(Arc::clone(self), Arc::clone(here), Arc::clone(group), calls);
         let stop = self.reader.stop.clone();
-        tokio::spawn(stop.run_until_cancelled_owned(feeder.run()));
+        spawn(async move {
+            stop.run_until_cancelled(feeder.run()).await;
+        });
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use highwater_config::FetchConfig;
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, Reason};
 use tokio::sync::Semaphore;
 
@@ -40,7 +41,7 @@ impl ReadPool {
             .with("limit", "fetch.max_queued_reads"));
         };
         let permit = Arc::clone(&self.running).acquire_owned().await;
-        let ran = tokio::task::spawn_blocking(move || {
+        let ran = spawn_blocking(move || {
             // Held until the read ends, also when its caller has gone.
             let _permit = permit;
             read()

@@ -32,6 +32,7 @@ use highwater_net::budget::Charge;
 use highwater_net::metrics::Metrics;
 use highwater_partition::{self as partition, PartitionRole, Verification};
 use highwater_proto::batch::{self, Records};
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, ProducerEpoch, ProducerId};
 use highwater_storage::mutex::lock;
 use highwater_topic::{TopicConfig, Validation};
@@ -343,7 +344,7 @@ async fn on_thread<T: Send + 'static>(
 ) -> Option<T> {
     // The semaphore is never closed.
     let permit = Arc::clone(threads).acquire_owned().await;
-    let working = tokio::task::spawn_blocking(move || {
+    let working = spawn_blocking(move || {
         let _permit = permit;
         work()
     });

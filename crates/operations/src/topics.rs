@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use configs::{ConfigEdit, ConfigEdits};
-use futures::future::join_all;
 use highwater_cluster::{ControllerClient, Evictions, Partitions, unexpected};
 use highwater_config::Config;
 use highwater_controller::{
@@ -23,6 +22,7 @@ use highwater_net::access::{Caller, Permission, QuotaKind, Resource};
 use highwater_net::audit::{Event, audited};
 use highwater_net::health::Health;
 use highwater_proto::description::FinalBackup;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, TopicId, boxed};
 use highwater_topic::TopicConfig;
 use highwater_topic::config_keys::{Configuration, Overrides};

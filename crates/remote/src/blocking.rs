@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use highwater_backup::{self as backup, Listed, Objects};
+use highwater_proto::task::spawn_blocking;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use tokio_util::sync::CancellationToken;
@@ -48,7 +49,7 @@ impl Bucket {
             abandoned: CancellationToken::new(),
         };
         let _abandon = objects.abandoned.clone().drop_guard();
-        let done = tokio::task::spawn_blocking(move || work(&objects)).await;
+        let done = spawn_blocking(move || work(&objects)).await;
         done.map_err(|panic| backup::Error::Unavailable(panic.to_string()))?
     }
 }

@@ -11,6 +11,7 @@ use highwater_config::RemoteConfig;
 use highwater_net::metrics;
 use highwater_partition::LostObject;
 use highwater_partition::remote::{Footer, Object};
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::mutex::lock;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
@@ -302,7 +303,7 @@ impl Client {
     /// A write would create a directory, and so hide a typing mistake or a missing mount.
     pub(crate) async fn check_directory(&self) -> Result<(), Error> {
         if let Some(directory) = self.store.directory.clone() {
-            let found = tokio::task::spawn_blocking(|| std::fs::read_dir(directory));
+            let found = spawn_blocking(|| std::fs::read_dir(directory));
             let found = self
                 .request(&self.upkeep, found)
                 .await?
@@ -356,8 +357,7 @@ impl Client {
             return put.map(drop).map_err(|it| self.failed(&it));
         };
         let own_path = path.to_owned();
-        let writing =
-            tokio::task::spawn_blocking(move || directory::write(&bucket, &own_path, &bytes));
+        let writing = spawn_blocking(move || directory::write(&bucket, &own_path, &bytes));
         writing.await.map_err(unavailable)?.map_err(|error| {
             self.metrics.failures.inc();
             unavailable(format!("cannot write {path}: {error}"))

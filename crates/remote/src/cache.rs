@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use highwater_partition::remote::{Footer, Object, Span, decode_block};
 use highwater_partition::{PartitionShared, Tier, TierError};
+use highwater_proto::task::spawn_on;
 use highwater_storage::mutex::lock;
 use highwater_storage::{Frame, Offset};
 use tokio::runtime::Handle;
@@ -72,7 +73,7 @@ impl Cache {
         let footers = Loader::new(&bucket, bytes / FOOTERS_PART);
         let blocks = Loader::new(&bucket, bytes - bytes / FOOTERS_PART);
         let ticking = (Arc::clone(&footers), Arc::clone(&blocks));
-        bucket.handle.spawn(async move {
+        spawn_on(&bucket.handle, async move {
             loop {
                 tokio::time::sleep(TICK).await;
                 wake(ticking.0.change(Slots::tick));
@@ -149,7 +150,7 @@ impl<P: Stored> Loader<P> {
         let (result, due) = (change(&mut slots, Instant::now()), slots.take_due());
         drop(slots);
         for part in due {
-            self.handle.spawn(Arc::clone(self).load(part));
+            spawn_on(&self.handle, Arc::clone(self).load(part));
         }
         result
     }

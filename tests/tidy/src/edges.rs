@@ -119,7 +119,6 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("highwater-kit", &["highwater-broker"]),
-    // The protocol is for its tests only.
     (
         "highwater-diagnosis",
         &["highwater-client", "highwater-proto"],

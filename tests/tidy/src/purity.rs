@@ -202,6 +202,9 @@ const IMPURE: &[&str] = &[
 /// It draws its programs from seeds, and drives their calls on a runtime of its own.
 const GENERATED_TEST: &str = "streams/src/testing/simulation/tests/interruptions";
 
+/// It hands the work of other crates to the runtime, and holds no rule.
+const SPAWNING: &str = "proto/src/task.rs";
+
 #[test]
 fn pure_files_touch_no_clock_disk_network_or_randomness() {
     let sources = sources();
@@ -211,7 +214,9 @@ fn pure_files_touch_no_clock_disk_network_or_randomness() {
             sources.iter().any(|(name, _)| name.starts_with(pure)),
             "{pure} is gone: PURE must follow"
         );
-        let is_pure = |name: &str| name.starts_with(pure) && !name.starts_with(GENERATED_TEST);
+        let is_pure = |name: &str| {
+            name.starts_with(pure) && !name.starts_with(GENERATED_TEST) && name != SPAWNING
+        };
         for (name, text) in sources.iter().filter(|(name, _)| is_pure(name)) {
             for (line, content) in before_tests(text) {
                 if !is_comment(content) && IMPURE.iter().any(|word| content.contains(word)) {

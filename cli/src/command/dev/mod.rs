@@ -12,8 +12,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use directory::Seeds;
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use highwater_broker::{Broker, BrokerBuilder};
+use highwater_proto::task::join_all;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use highwater_commands::context::{self, CommandContext};

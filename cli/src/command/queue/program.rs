@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_client::Job;
+use highwater_proto::task::spawn_blocking;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::sync::mpsc;
 
@@ -62,7 +63,7 @@ impl Program {
             }
         };
         let (id, input) = (Pid::from_child(&child), job.record.value.clone());
-        let mut feeding = tokio::task::spawn_blocking(move || feed(child, input));
+        let mut feeding = spawn_blocking(move || feed(child, input));
         let ended = if let Ok(ended) = tokio::time::timeout(self.time_limit, &mut feeding).await {
             ended.unwrap_or_else(|error| Err(error.into()))
         } else {

@@ -1,6 +1,6 @@
 //! The moves of replicas that are under way.
 
-use futures::future::join_all;
+use highwater_proto::task::join_all;
 use highwater_proto::{boxed, v1};
 
 use crate::Admin;

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 
 use clap::Args;
+use highwater_proto::task::spawn_blocking;
 use highwater_terminal::{Size, Time};
 use serde::Serialize;
 
@@ -89,7 +90,7 @@ impl Measured {
 pub(crate) async fn run(directory: &Path, options: &Options) -> Result<Measured, Error> {
     let (directory, options) = (directory.to_owned(), options.clone());
     let what = format!("cannot measure the disk under {}", directory.display());
-    let measured = tokio::task::spawn_blocking(move || measure(&directory, &options)).await;
+    let measured = spawn_blocking(move || measure(&directory, &options)).await;
     measured
         .map_err(io::Error::other)
         .and_then(|measured| measured)

@@ -9,6 +9,7 @@ use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{Absence, BalancePlan, ClusterImage, ClusterView, Disks};
 use highwater_machines::{Hosted, HostedPartition};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, BrokerId, CollectTree as _, Reason, boxed};
 use highwater_storage::{Offset, Store};
 use wire::disk_service_client::DiskServiceClient;
@@ -133,7 +134,7 @@ fn uploaded_on_disk(here: &HostedPartition) -> u64 {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| {
+    spawn_blocking(work).await.map_err(|error| {
         let problem = format!("the moves could not be planned: {error}");
         ApiError::new(Reason::UnknownServerError, problem)
     })

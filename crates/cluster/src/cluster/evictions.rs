@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_controller::{ClusterView, Topic};
 use highwater_machines::{Hosted, HostedPartition};
 use highwater_partition::LostObject;
 use highwater_partition::remote::Object;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, boxed};
 use tokio::time::timeout;
 use tonic::Status;

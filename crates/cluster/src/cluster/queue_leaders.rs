@@ -16,13 +16,13 @@ use highwater_proto::batch;
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::queue::{Confirmation, Control};
 use highwater_proto::rpc::{DEFAULT_MESSAGE_BYTES, Unary};
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::transaction::decode_partition;
 use highwater_proto::v1::{QueueObstacle, QueueState};
 use highwater_proto::wire::Wire;
 use highwater_proto::{ApiError, Reason, TopicIdPartition, boxed};
 use highwater_storage::{Offset, Term};
 use highwater_topic::{MAX_BATCH_BYTES, ShareConfig};
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use wire::queue_leader_service::{APPEND_DEAD_LETTERS, CONTROL_QUEUE, READ_QUEUE};
 

@@ -7,8 +7,8 @@ use highwater_machines::HostedPartition;
 use highwater_partition::{PartitionLog, SearchError};
 use highwater_proto::ApiError;
 use highwater_proto::queue::{Action, Control, Start};
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::{Offset, Term};
-use tokio::task::spawn_blocking;
 
 use super::queue_leaders::MAX_QUEUE_MESSAGE_BYTES;
 use super::unexpected;

@@ -9,6 +9,7 @@ use highwater_consensus::RepairStep;
 use highwater_controller::ClusterView;
 use highwater_machines::{Hosted, HostedPartition};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId};
 use highwater_storage::frame::MAX_PAYLOAD_BYTES;
 use highwater_storage::{
@@ -71,7 +72,7 @@ async fn export(
         return Ok(answer);
     }
     let (reader, in_files) = (here.reader.clone(), indexes.clone());
-    let read = tokio::task::spawn_blocking(move || reader.export(in_files, PIECE_BYTES));
+    let read = spawn_blocking(move || reader.export(in_files, PIECE_BYTES));
     let exported = match read.await {
         Ok(Err(StorageError::Damaged { .. })) => {
             answer.is_range_damaged = true;

@@ -17,6 +17,7 @@ use highwater_controller::ClusterView;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_net::{Relayed, WebClient};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use tokio::io::{AsyncWriteExt as _, DuplexStream, WriteHalf};
 use tokio::sync::mpsc;
@@ -131,7 +132,7 @@ impl Relay {
             .relay(requests)
             .await
             .map_err(|status| unavailable(status.message().to_owned()))?;
-        tokio::spawn(deliver(responses.into_inner().map_ok(|it| it.data), sink));
+        spawn(deliver(responses.into_inner().map_ok(|it| it.data), sink));
         Ok(here)
     }
 
@@ -146,7 +147,7 @@ impl Relay {
             ApiError::new(Reason::InvalidRequest, problem)
         })?;
         let (outgoing, sink) = split(self.enter(client).await?);
-        tokio::spawn(deliver(requests.map_ok(|it| it.data), sink));
+        spawn(deliver(requests.map_ok(|it| it.data), sink));
         let responses = outgoing.map(|data| wire::RelayResponse { data });
         Ok(responses.map(Ok).boxed())
     }

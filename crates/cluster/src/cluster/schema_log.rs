@@ -15,6 +15,7 @@ use highwater_controller::{
 use highwater_machines::{HostedPartition, PartitionName};
 use highwater_partition as partition;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicIdPartition, batch, boxed};
 use highwater_storage::{FrameKind, Offset};
 use tokio::time::Instant;
@@ -202,7 +203,7 @@ impl SchemaLog {
         let not_leading = Refusal::NotLeader { leader: None };
         let end = end.ok_or_else(|| api_error::of_raft(&not_leading))?;
         let from = Offset(request.offset).max(here.log.start());
-        let reading = tokio::task::spawn_blocking(move || match from < end {
+        let reading = spawn_blocking(move || match from < end {
             true => (here
                 .log
                 .read(from, end, PIECE_BYTES)

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_consensus::{ShardOperation, StateWithTail};
 use highwater_coordinator::transaction::{
     self, Answer, Command, Owner, PublishedTransactions, Remnant, Traced, Transaction,
@@ -13,6 +12,7 @@ use highwater_coordinator::transaction::{
 use highwater_machines::{HostedCoordinator, HostedPartition, transactions_after};
 use highwater_partition::{self as partition, OpenTransaction, ReplayedTransactions};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::{join_all, spawn_blocking};
 use highwater_proto::transaction::Marker;
 use highwater_proto::{ApiError, ProducerId, Reason, TopicIdPartition, boxed};
 use highwater_storage::Frame;
@@ -206,7 +206,7 @@ impl TransactionSteps {
 pub async fn replay(here: &HostedPartition, with_tail: bool) -> Option<ReplayedTransactions> {
     let (snapshot, reads) = snapshot_and_tail(here, with_tail).await?;
     let replaying = move || ReplayedTransactions::new(&snapshot, reads.flatten());
-    tokio::task::spawn_blocking(replaying).await.ok()?.ok()
+    spawn_blocking(replaying).await.ok()?.ok()
 }
 
 /// Those of a partition's transactions that are open.
@@ -235,7 +235,7 @@ async fn remnants_in(here: &HostedPartition) -> Option<Vec<(OpenTransaction, Rem
 /// entries which have reached no majority, and a decision may be among them.
 pub async fn transactions_in(coordinator: &HostedCoordinator) -> Option<PublishedTransactions> {
     let (snapshot, reads) = snapshot_and_tail(&coordinator.partition, true).await?;
-    let found = tokio::task::spawn_blocking(move || transactions_after(&snapshot, reads));
+    let found = spawn_blocking(move || transactions_after(&snapshot, reads));
     found.await.ok()?
 }
 

@@ -7,6 +7,7 @@ use highwater_machines::{Hosted, HostedPartition, HostedPartitions};
 use highwater_partition::compaction::vouched_offset;
 use highwater_partition::{ReadError, SearchError};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::{join_all, spawn_blocking};
 use highwater_proto::{ApiError, BrokerId, PartitionIndex, Reason, TopicId, boxed};
 use highwater_storage::{Offset, Term};
 use tokio::time::Instant;
@@ -55,7 +56,7 @@ impl Watermarks {
                 high_watermark(&partition, Offset(question.expected)).await
             }
         });
-        let answers = futures::future::join_all(answers).await;
+        let answers = join_all(answers).await;
         let answer = |offset: Option<Offset>| wire::WatermarkAnswer {
             high_watermark: offset.map(|offset| offset.0),
         };
@@ -103,7 +104,7 @@ pub async fn measure_lags(
     hosted: Arc<HostedPartitions>,
     questions: Vec<wire::LagQuestion>,
 ) -> Vec<wire::LagAnswer> {
-    let measuring = tokio::task::spawn_blocking(move || {
+    let measuring = spawn_blocking(move || {
         let answer = |question: &wire::LagQuestion| wire::LagAnswer {
             lag: measure_lag(&hosted, question),
         };

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::join_all;
 use highwater_client::{
     Admin, Error, GroupCommits, GroupConfig, GroupDescription, GroupKind, Isolation,
     MemberDescription, Offset, TopicPartition, lag,
 };
+use highwater_proto::task::join_all;
 use serde::Serialize;
 
 use super::queue::Queue;

@@ -17,6 +17,7 @@ use std::task::{Context, Poll, ready};
 
 use highwater_net::MessageCharges;
 use highwater_net::budget::Charge;
+use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, Reason, v1};
 use prost::Message as _;
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -117,7 +118,7 @@ impl Requests {
             let (relay, waiting) = mpsc::channel(MAX_WAITING);
             let is_refused = Arc::default();
             // It ends with the request, at the latest when the connection does.
-            tokio::spawn(take_in(source, relay, Arc::clone(&is_refused)));
+            spawn(take_in(source, relay, Arc::clone(&is_refused)));
             *self = Self::Relayed {
                 waiting,
                 is_refused,

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use highwater_auth::file::is_open_to_others;
 use highwater_proto::FindingReason;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::mutex::lock;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
@@ -38,7 +39,7 @@ impl SecretFiles {
     pub async fn watch(self, health: Arc<Health>, every: Duration, stop: CancellationToken) {
         while !self.0.is_empty() && !stop.is_cancelled() {
             let files = self.clone();
-            if let Ok(found) = tokio::task::spawn_blocking(move || files.findings()).await {
+            if let Ok(found) = spawn_blocking(move || files.findings()).await {
                 let mut known = lock(&health.secret_files);
                 for new in found.iter().filter(|finding| !known.contains(finding)) {
                     warn!(problem = new.message, "other users can read a secret");

@@ -9,6 +9,7 @@ use highwater_access::Policy;
 use highwater_auth::Secret;
 use highwater_auth::scram::{Hash, Verifier};
 use highwater_proto::Reason;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::mutex::lock;
 use tokio::sync::Semaphore;
 
@@ -110,7 +111,7 @@ impl PlainPasswords {
         }
         let like = account.verifiers[0].clone();
         // The task holds the permit, because hashing continues if the client disconnects.
-        let hashing = tokio::task::spawn_blocking(move || {
+        let hashing = spawn_blocking(move || {
             (
                 Verifier::from_password(like.mechanism, &password, &like.salt, like.iterations),
                 thread,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use highwater_access::{Login, Method, Policy, Principal};
 use highwater_auth::scram::Verifier;
+use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, Reason};
 use prometheus::IntGauge;
 use rustls::pki_types::CertificateDer;
@@ -185,7 +186,7 @@ impl Session {
             self.close_connection.cancel();
         } else if !self.is_closing.swap(true, Ordering::Relaxed) {
             let close = self.close_connection.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 close.run_until_cancelled(tokio::time::sleep(LINGER)).await;
                 close.cancel();
             });

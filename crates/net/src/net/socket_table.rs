@@ -8,6 +8,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::sync::LazyLock;
 
+use highwater_proto::task::spawn_blocking;
 use socket2::{Socket, Type};
 use tokio::sync::Semaphore;
 
@@ -71,7 +72,7 @@ impl Wanted {
             return by_sock_diag(self).ok()?;
         }
         let turn = SEARCHES.acquire().await.ok()?;
-        let searching = tokio::task::spawn_blocking(move || {
+        let searching = spawn_blocking(move || {
             let _turn = turn;
             by_proc(self)
         });

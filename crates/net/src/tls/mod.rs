@@ -32,6 +32,7 @@ use dial::Directory;
 pub use error::{Age, Error, Problem, Usage};
 use highwater_config::Config;
 use highwater_proto::BrokerId;
+use highwater_proto::task::spawn_blocking;
 use lists::Lists;
 pub use material::Part;
 use material::{Material, Source};
@@ -197,7 +198,7 @@ impl Tls {
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while stop.run_until_cancelled(looks.tick()).await.is_some() {
             let tls = self.clone();
-            drop(tokio::task::spawn_blocking(move || tls.reload(UnixTime::now())).await);
+            drop(spawn_blocking(move || tls.reload(UnixTime::now())).await);
         }
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_cluster::MAX_QUESTIONS;
 use highwater_consensus::machine::Role;
 use highwater_consensus::{Acks, Reply};
@@ -13,6 +12,7 @@ use highwater_partition::compaction::vouched_offset;
 use highwater_partition::{Command, PartitionRole};
 use highwater_proto::BrokerId;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_storage::Offset;
 use wire::watermark_service_client::WatermarkServiceClient;
 

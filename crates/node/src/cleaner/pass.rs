@@ -5,6 +5,7 @@ use std::time::Instant;
 use highwater_consensus::{self as raft, Answer, ReplicaId, RewriteStep, ShardOperation};
 use highwater_machines::HostedPartition;
 use highwater_partition::compaction::{Activity, Error, Pass, PassLimits, Step, Survey};
+use highwater_proto::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
@@ -120,6 +121,6 @@ fn refused(error: raft::Error) -> Error {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = spawn_blocking(work).await;
     done.map_err(|panic| Error::NotDue(Activity::Failed(panic.to_string())))?
 }

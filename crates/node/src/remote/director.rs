@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_backup::collector::{self, Absent, Sharing};
 use highwater_backup::{Draft, Root, order};
 use highwater_consensus::machine::Role;
@@ -13,6 +12,7 @@ use highwater_consensus::now_ms;
 use highwater_controller::backup::{BackupCommand, KeptPoint, PointId};
 use highwater_controller::{ClusterImage, Feature};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, CollectTree as _, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use tokio::sync::watch;

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::BoxFuture;
 use highwater_cluster::peer::BucketCheck;
 use highwater_cluster::report_lost_chunk;
 use highwater_consensus::{GroupId, ReplicaId, ShardOperation};
@@ -13,6 +13,7 @@ use highwater_machines::{HostedPartition, HostedPartitions};
 use highwater_partition::remote::Object;
 use highwater_partition::retention::{Appended, SegmentAges, new_log_start, should_roll};
 use highwater_partition::{LostObject, PartitionRole};
+use highwater_proto::task::join_all;
 use highwater_remote::Error;
 use highwater_storage::mutex::lock;
 use highwater_storage::{DamageKind, LogId, Offset, SegmentInfo};

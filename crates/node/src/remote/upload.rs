@@ -12,11 +12,11 @@ use highwater_cluster::api_error;
 use highwater_machines::HostedPartition;
 use highwater_partition::remote::{self, Cut, Name, Object, PAGE_OBJECTS, Place};
 use highwater_partition::{Command, PartitionRole, TrimTo};
+use highwater_proto::task::spawn_blocking;
 use highwater_remote::{Error, Pace};
 use highwater_storage::mutex::lock;
 use highwater_storage::{Offset, Term};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::{Jobs, Parts, unavailable};

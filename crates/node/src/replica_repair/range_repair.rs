@@ -17,6 +17,7 @@ use highwater_net::health::{Prospect, RangeFinding};
 use highwater_net::metrics;
 use highwater_partition::PartitionRole;
 use highwater_proto::BrokerId;
+use highwater_proto::task::spawn_blocking;
 use highwater_storage::{DamageKind, DamagedRange, LogId, RaftIndex};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -94,7 +95,7 @@ impl RangeRepairs {
             }
             if !before.is_empty() {
                 // Dropping them removes files.
-                drop(tokio::task::spawn_blocking(move || drop(before)).await);
+                drop(spawn_blocking(move || drop(before)).await);
             }
             self.tell(&damaged, &known);
             for here in &damaged {
@@ -372,7 +373,7 @@ async fn on_disk<T: Send + 'static>(
     progress: &mut Progress,
     work: impl FnOnce() -> highwater_storage::Result<T> + Send + 'static,
 ) -> Result<T, Setback> {
-    let why = match tokio::task::spawn_blocking(work).await {
+    let why = match spawn_blocking(work).await {
         Ok(Ok(done)) => return Ok(done),
         Ok(Err(error)) => error.to_string(),
         Err(panic) => panic.to_string(),

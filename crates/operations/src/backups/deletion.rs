@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use highwater_backup::Root;
 use highwater_cluster::{MAX_QUESTIONS, measure_lags, measure_lags_on};
 use highwater_controller::Topic;
 use highwater_controller::backup::{BackupCommand, PointId};
 use highwater_proto::description::FinalBackup;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId, TopicIdPartition};
 use tokio::time::{Instant, timeout_at};
 

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use highwater_cluster::{MAX_QUESTIONS, measure_lags, measure_lags_on};
 use highwater_coordinator::{self as coordinator, Command};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{BrokerId, PartitionIndex, TopicId, TopicIdPartition, boxed, lag};
 use tokio::sync::Mutex;
 
@@ -90,7 +91,7 @@ impl Coordinators {
             }
             lags
         });
-        let lags = futures::future::join_all(asked).await;
+        let lags = join_all(asked).await;
         MeasuredGroups {
             lags: lags.into_iter().flatten().collect(),
             members,

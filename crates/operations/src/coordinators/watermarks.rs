@@ -10,6 +10,7 @@ use highwater_cluster::high_watermark;
 use highwater_coordinator::CommitItem;
 use highwater_partition::PartitionRole;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, Reason};
 use highwater_storage::Offset;
 use wire::watermark_service_client::WatermarkServiceClient;
@@ -61,7 +62,7 @@ impl Coordinators {
         let asked = elsewhere
             .into_iter()
             .map(|(leader, items)| self.ask_leader(leader, items));
-        verdicts.extend(futures::future::join_all(asked).await.into_iter().flatten());
+        verdicts.extend(join_all(asked).await.into_iter().flatten());
         for (at, error) in verdicts {
             if let Some(error) = error {
                 items.set(at, Err(error));

@@ -9,11 +9,11 @@ use highwater_config::SchemasConfig;
 use highwater_consensus::Clock;
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, Records};
 use highwater_proto::internal::v1::ReadSchemaLogResponse;
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, Reason};
 use highwater_registry::{Decider, Decision, Error, Follower, Limits, Models, Record, Registry};
 use highwater_storage::mutex::lock;
 use tokio::sync::{self, Semaphore};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The longest that schemas are compared for one request.

@@ -18,6 +18,7 @@ use highwater_proto::description::{
     CompactionStatus, ConfigDetails, PartitionDescription, RemoteDescription, ReplicaDescription,
     ReplicaState, TopicDescription,
 };
+use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, Offset, PartitionIndex, Reason, boxed};
 use highwater_storage::LogId;
 use highwater_topic::config_keys;
@@ -170,7 +171,7 @@ impl Topics {
             };
             let high_watermark = highwater_storage::Offset(partition.end.0);
             if log.may_end_in_gap(high_watermark) {
-                let end = tokio::task::spawn_blocking(move || log.end_of_lag(most)).await;
+                let end = spawn_blocking(move || log.end_of_lag(most)).await;
                 let end = end.ok().filter(|end| *end < high_watermark);
                 partition.trailing_gap_start = end.map(|end| Offset(end.0));
             }

@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use futures::future::join_all;
 use highwater_cluster::{api_error, unexpected};
 use highwater_machines::HostedPartition;
 use highwater_net::access::{Caller, Permission};
 use highwater_net::audit::Change;
 use highwater_partition::{self as partition, TrimTo};
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, Reason, boxed};
 use highwater_storage::Offset;
 use tokio::time::Instant;

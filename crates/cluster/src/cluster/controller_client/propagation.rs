@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_controller::wire::encode_cluster_id;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, BrokerId, boxed};
 use tokio::time::{Instant, timeout_at};
 use wire::controller_service_client::ControllerServiceClient;

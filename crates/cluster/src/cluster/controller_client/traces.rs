@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_consensus::ReplicaId;
 use highwater_controller::{self as controller, RecoverPartition, Trace};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::task::join_all;
 use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, TopicId, boxed};
 use tonic::Status;
 use wire::controller_service_client::ControllerServiceClient;

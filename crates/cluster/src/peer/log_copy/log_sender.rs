@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use highwater_consensus::{GroupId, LogCopyProgress, ReplicaId, Source, SourceRefusal};
 use highwater_proto::internal::v1::{CleanedLog, SeedBeginning, SeedRequest, SeedResponse};
+use highwater_proto::task::{spawn, spawn_blocking};
 use highwater_storage::{Error as StorageError, Offset, RaftIndex};
 use raft::eraftpb::Entry;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -74,12 +75,12 @@ pub(in crate::peer) async fn give(
     let signs_of = |source: &Source| {
         let (groups, done_bytes) = (Arc::clone(&groups), Arc::clone(&done_bytes));
         let giving = give_signs(groups, (group, to), done_bytes, source.total_bytes());
-        AbortOnDropHandle::new(tokio::spawn(giving))
+        AbortOnDropHandle::new(spawn(giving))
     };
     if request.reads_bucket && offloaded > source.begins().offset {
         let _signs = signs_of(&source);
         let tail = shared.bucket.found_below(group, offloaded).await;
-        let skipping = tokio::task::spawn_blocking(move || source.without_offloaded(tail));
+        let skipping = spawn_blocking(move || source.without_offloaded(tail));
         source = (skipping.await).map_err(|_| Status::internal("reading the log panicked"))?;
     }
     let signs = signs_of(&source);
@@ -106,7 +107,7 @@ pub(in crate::peer) async fn give(
 /// Reads pieces ahead.
 fn ahead(pieces: impl Stream<Item = Result<SeedResponse, Status>> + Send + 'static) -> Given {
     let (ready, given) = mpsc::channel(PIECES_AHEAD);
-    let reading = tokio::spawn(async move {
+    let reading = spawn(async move {
         let mut pieces = std::pin::pin!(pieces);
         while let Some(piece) = pieces.next().await {
             if ready.send(piece).await.is_err() {
@@ -179,7 +180,7 @@ impl Giving {
             return Ok(None);
         }
         let (source, next) = (self.source, self.next);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = spawn_blocking(move || {
             let read = source.read(next, PIECE_BYTES);
             (source, read)
         });

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use highwater_consensus::{Pull, ReceiveError, Receiving};
 use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{SeedBeginning, SeedRequest, SeedResponse};
+use highwater_proto::task::{BlockingTask, spawn_blocking};
 use highwater_storage::{
     Cleaned, Error as StorageError, Offset, RaftIndex, StagedFrom, Term, Unsynced,
 };
 use tokio::sync::{Semaphore, mpsc};
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::{Code, Status, Streaming};
@@ -243,7 +243,7 @@ impl Pulls {
             .taking
             .make_way(bytes, written_bytes)
             .await;
-        let writing = tokio::task::spawn_blocking(move || {
+        let writing = spawn_blocking(move || {
             let written = receiving.append(&entries);
             (receiving, written)
         });
@@ -290,7 +290,7 @@ impl Pulls {
     }
 
     async fn finish(&self, receiving: Receiving) -> Ended {
-        let finishing = tokio::task::spawn_blocking(move || receiving.finish());
+        let finishing = spawn_blocking(move || receiving.finish());
         match finishing.await {
             Ok(Ok(pulled)) => {
                 self.groups.pulled(pulled);
@@ -321,13 +321,13 @@ impl Pulls {
 
 /// A disk sync that runs while more data is written.
 #[derive(Default)]
-struct Syncing(Option<JoinHandle<Result<(), StorageError>>>);
+struct Syncing(Option<BlockingTask<Result<(), StorageError>>>);
 
 impl Syncing {
     /// Starts syncing the written data after the previous sync has finished.
     async fn go_on(&mut self, unsynced: Unsynced) -> Result<(), Ended> {
         self.end().await?;
-        self.0 = Some(tokio::task::spawn_blocking(move || unsynced.sync()));
+        self.0 = Some(spawn_blocking(move || unsynced.sync()));
         Ok(())
     }
 

@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use highwater_client::{Admin, BrokerDescription, ClientConnection, Silence, question};
+use highwater_proto::task::join_all;
 use highwater_terminal::{Table, human_bytes};
 use serde::Serialize;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use futures::future::join_all;
 use highwater_client::{Admin, BrokerConfigValue, BrokerDescription, Silence, question};
+use highwater_proto::task::join_all;
 use highwater_terminal::{Table, near_names};
 use serde::Serialize;
 use serde_json::json;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::join_all;
 use highwater_client::{Admin, PlannedMove};
+use highwater_proto::task::join_all;
 use highwater_terminal::human_bytes;
 
 use crate::context::CommandContext;

@@ -1,8 +1,8 @@
 //! `highwater cluster scrub`
 
 use clap::Args;
-use futures::future::join_all;
 use highwater_client::{DamagedRange, ScrubReport};
+use highwater_proto::task::join_all;
 use highwater_terminal::{Table, counted, human_bytes};
 use serde::Serialize;
 use tokio::time::timeout;

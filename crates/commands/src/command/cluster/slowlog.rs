@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use clap::Args;
-use futures::future::join_all;
 use highwater_client::{Admin, BrokerDescription, Silence, SlowOperation, question};
+use highwater_proto::task::join_all;
 use highwater_terminal::{Table, Time};
 use jiff::Timestamp;
 use serde::Serialize;

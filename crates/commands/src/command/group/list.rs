@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use futures::future::join_all;
 use highwater_client::{Admin, CoordinatedGroups, GroupKind, GroupSummary, Reason, question};
+use highwater_proto::task::join_all;
 use highwater_terminal::{Table, counted, near_names};
 use tokio::time::timeout;
 

@@ -8,6 +8,7 @@ use clap::Args;
 use highwater_auth::tls;
 use highwater_client::Reason;
 use highwater_client::schemas::{Mode, Registered, Settings, Version};
+use highwater_proto::task::spawn_blocking;
 use highwater_schema::failover::FINISHED;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
@@ -132,7 +133,7 @@ impl Remote {
         }
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let (request, agent) = (request.body(body), self.agent.clone());
-        let calling = tokio::task::spawn_blocking(move || {
+        let calling = spawn_blocking(move || {
             let mut response = agent.run(request?)?;
             let body = response.body_mut().with_config().limit(MAX_ANSWER_BYTES);
             let body = body.read_to_vec()?;

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::future::join_all;
 use futures::{StreamExt, stream};
 use highwater_client::{Admin, OfflinePartition};
+use highwater_proto::task::join_all;
 use highwater_streams_plan::topics;
 use tokio::time::timeout;
 
