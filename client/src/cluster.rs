@@ -14,7 +14,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use highwater_proto::rpc::Connector;
-use highwater_proto::{ApiError, Reason, is_unsent, v1};
+use highwater_proto::{ApiError, Reason, SortIndirect as _, is_unsent, v1};
 use hyper::header::HeaderValue;
 use tonic::transport::{Channel, Endpoint};
 use v1::cluster_service_client::ClusterServiceClient;
@@ -456,7 +456,7 @@ impl Cluster {
     pub(crate) fn addresses(&self) -> Vec<String> {
         let mut addresses: Vec<String> =
             self.metadata().addresses().map(ToOwned::to_owned).collect();
-        addresses.sort();
+        addresses.sort_indirect();
         for address in &self.bootstrap {
             if !addresses.contains(address) {
                 addresses.push(address.clone());

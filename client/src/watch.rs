@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use highwater_proto::task::spawn;
-use highwater_proto::{ApiError, Reason, v1};
+use highwater_proto::{ApiError, Reason, SortIndirect as _, v1};
 use tokio::runtime::{self, Handle};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -68,7 +68,7 @@ struct Request {
 
 impl Watches {
     fn request(&self, cluster: &Arc<Cluster>, mut topics: Vec<String>) -> Arc<Request> {
-        topics.sort_unstable();
+        topics.sort_indirect();
         let key = (topics.clone(), Handle::current().id());
         let mut requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = requests.get(&key).and_then(Weak::upgrade);

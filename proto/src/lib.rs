@@ -15,6 +15,7 @@ pub mod queue;
 mod re2;
 mod reason;
 pub mod rpc;
+mod sort_indirect;
 pub mod task;
 mod topic_name;
 pub mod transaction;
@@ -77,6 +78,7 @@ pub use ids::{
 };
 pub use re2::whole_name_pattern;
 pub use reason::{Reason, UnknownReason};
+pub use sort_indirect::SortIndirect;
 pub use topic_name::{is_topic_name, topic_name_problem};
 
 /// The lowest feature level at which this version serves clients. It is the highest level of the

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::{StreamExt, TryStreamExt, stream};
-use highwater_proto::{ApiError, CollectTree as _, Offset, Reason, TopicId, v1};
+use highwater_proto::{ApiError, CollectTree as _, Offset, Reason, SortIndirect as _, TopicId, v1};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::beginning::{self, Partitions};
@@ -96,7 +96,7 @@ impl Starts {
             begun = self.settle(begun).await?;
         }
         starts.extend(begun);
-        starts.sort_by(|(one, _), (other, _)| one.cmp(other));
+        starts.sort_indirect_by(|(one, _), (other, _)| one.cmp(other));
         Ok(starts)
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use highwater_proto::SortIndirect as _;
 use tokio::sync::watch;
 
 use super::member::Member;
@@ -103,7 +104,7 @@ impl QueueBuilder {
     /// coordinator answers within the request timeout.
     pub async fn build(self) -> Result<Jobs, Error> {
         let (cluster, mut settings) = (self.cluster, self.settings);
-        settings.topics.sort_unstable();
+        settings.topics.sort_indirect();
         settings.topics.dedup();
         if settings.topics.is_empty() {
             return Err(Error::config("topics", "name at least one"));

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_proto::{ApiError, Reason, TopicId, v1};
+use highwater_proto::{ApiError, Reason, SortIndirect as _, TopicId, v1};
 use tokio::sync::watch;
 use v1::queues_service_client::QueuesServiceClient;
 
@@ -149,6 +149,6 @@ fn queues(assignment: v1::QueueAssignment) -> Vec<Queue> {
             topic: Arc::clone(&topic),
         }));
     }
-    queues.sort_unstable();
+    queues.sort_indirect();
     queues
 }

@@ -1,7 +1,7 @@
 //! The replicas that a recovery could keep, and which of them it does.
 
 use highwater_proto::election::{Election, Standing};
-use highwater_proto::v1;
+use highwater_proto::{SortIndirect as _, v1};
 
 use super::Report;
 
@@ -57,7 +57,7 @@ pub(super) fn candidates<'a>(
             }));
         }
     }
-    all.sort_by_key(|it| (it.kind, place(it.broker)));
+    all.sort_indirect_by_key(|it| (it.kind, place(it.broker)));
     all
 }
 

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use highwater_proto::SortIndirect as _;
+
 use crate::pattern::WILDCARD;
 use crate::principal::EVERYBODY;
 use crate::{
@@ -95,7 +97,7 @@ impl RuleSet {
             .filter(|rule| rule.effect == Effect::Allow)
             .filter(|rule| differences(rule, login, operation, resource) == 1)
             .collect();
-        near.sort_by_key(|rule| {
+        near.sort_indirect_by_key(|rule| {
             std::cmp::Reverse(shared_bytes(&rule.pattern.name, resource.name()))
         });
         near.into_iter().take(MAX_CLOSEST).cloned().collect()

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use highwater_consensus::GroupId;
 use highwater_controller::ClusterImage;
 use highwater_controller::backup::{KeptPoint, PointId};
-use highwater_proto::TopicIdPartition;
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::{SortIndirect as _, TopicIdPartition};
 use prost::Message;
 use uuid::Uuid;
 
@@ -49,7 +49,7 @@ pub struct Root {
 pub fn points_of(objects: &dyn Objects, cluster: Uuid) -> Result<Vec<PointId>, Error> {
     let roots = objects.list(&format!("{cluster}/{ROOTS}"))?;
     let mut points = Vec::from_iter(roots.iter().filter_map(|it| layout::point_at(&it.path)));
-    points.sort_unstable();
+    points.sort_indirect();
     Ok(points)
 }
 

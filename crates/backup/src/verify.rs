@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use highwater_consensus::GroupId;
 use highwater_controller::backup::{Backup, Damage};
-use highwater_proto::{TopicId, TopicIdPartition};
+use highwater_proto::{SortIndirect as _, TopicId, TopicIdPartition};
 use highwater_storage::Offset;
 
 use crate::entry::{Entry, Piece, Records};
@@ -114,7 +114,7 @@ pub fn verify(
         entry.records().is_some() && topic.is_none_or(|topic| entry.partition.topic == topic)
     })?;
     let mut numbered = Vec::from_iter(entries.values().map(|entry| (entry.group.0, entry)));
-    numbered.sort_unstable_by_key(|(number, _)| *number);
+    numbered.sort_indirect_by_key(|(number, _)| *number);
     let mut entries = numbered
         .into_iter()
         .skip_while(|(number, _)| *number < from.entry)

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use highwater_client::Admin;
+use highwater_proto::SortIndirect as _;
 use highwater_terminal::Table;
 use serde::Serialize;
 
@@ -125,7 +126,7 @@ impl SlowLogs {
             let outside_syncs_us = outside(Operation::is_journal_sync);
             let outside_syncs_and_pauses_us =
                 outside(|operation| operation.is_journal_sync() || operation.kind == "pause");
-            operations.sort_by_key(|operation| Reverse(length(&shared(operation))));
+            operations.sort_indirect_by_key(|operation| Reverse(length(&shared(operation))));
             // The longest of each kind: causes are shorter than the waits that they cause.
             let mut kinds = BTreeSet::new();
             operations.retain(|one| kinds.insert((one.kind.clone(), one.is_journal_sync())));
@@ -139,7 +140,7 @@ impl SlowLogs {
             }
         };
         let mut explained: Vec<_> = spikes.spans().map(explain).collect();
-        explained.sort_by_key(|spike| Reverse(spike.latency_us));
+        explained.sort_indirect_by_key(|spike| Reverse(spike.latency_us));
         Timeline {
             spikes: explained,
             failure: self.failure,
@@ -216,7 +217,7 @@ fn table(spikes: &[Spike]) -> String {
 
 /// The time that lies in at least one of the spans.
 fn covered(mut spans: Vec<Range<Instant>>) -> Duration {
-    spans.sort_by_key(|span| span.start);
+    spans.sort_indirect_by_key(|span| span.start);
     spans.dedup_by(|later, earlier| {
         let overlaps = later.start <= earlier.end;
         if overlaps {

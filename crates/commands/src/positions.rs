@@ -2,6 +2,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use highwater_client::{Admin, Error, Offset, Reason, StartOffset, TopicId, Topology};
+use highwater_proto::SortIndirect as _;
 use tokio::time::timeout;
 
 use crate::context::{PATIENCE, explain_topic, no_such_topic};
@@ -111,7 +112,7 @@ fn select(existing: &[u32], wanted: &[u32]) -> Result<Vec<u32>, String> {
         });
     }
     let mut partitions = wanted.to_vec();
-    partitions.sort_unstable();
+    partitions.sort_indirect();
     partitions.dedup();
     Ok(partitions)
 }

@@ -1,6 +1,6 @@
 //! Which brokers a cluster begins with.
 
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, SortIndirect as _};
 use serde::{Deserialize, Serialize};
 
 use super::check::Check;
@@ -136,7 +136,7 @@ impl ClusterConfig {
             .split(',')
             .map(|seed| parse_seed(seed.trim()))
             .collect::<Option<_>>()?;
-        seeds.sort_unstable();
+        seeds.sort_indirect();
         let is_unique = seeds
             .windows(2)
             .all(|pair| pair[0].broker != pair[1].broker);

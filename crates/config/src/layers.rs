@@ -6,7 +6,7 @@ use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use highwater_proto::CollectTree as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use toml::de::{DeTable, DeValue};
 use toml::{Spanned, Table, Value};
 
@@ -187,7 +187,7 @@ impl Loading {
                     .into_iter()
                     .map(|(name, value)| (positions.get(&name).copied().unwrap_or(0), name, value))
                     .collect();
-                values.sort_by_key(|(position, ..)| *position);
+                values.sort_indirect_by_key(|(position, ..)| *position);
                 for (position, name, value) in values {
                     self.set_value(at(position), &name, value);
                 }

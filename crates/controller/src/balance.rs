@@ -17,7 +17,9 @@ pub use balancer::Balancer;
 pub use disks::Disks;
 use disks::Usage;
 pub(crate) use disks::{Fit, Room};
-use highwater_proto::{BrokerId, CollectTree as _, KAFKA_LISTENER_PREFIX, PartitionIndex};
+use highwater_proto::{
+    BrokerId, CollectTree as _, KAFKA_LISTENER_PREFIX, PartitionIndex, SortIndirect as _,
+};
 use planner::{Load, Placed, Planner, count};
 
 use crate::command::{Command, MoveReplicas, PartitionMove};
@@ -163,7 +165,7 @@ impl ClusterImage {
             cause = causes.flatten().min();
         }
         let mut moves = Vec::from_iter(pools.into_iter().flat_map(Pool::into_moves));
-        moves.sort_by_key(|(copies, _)| !copies);
+        moves.sort_indirect_by_key(|(copies, _)| !copies);
         BalancePlan {
             moves: moves.into_iter().map(|(_, planned)| planned).collect(),
             cause,

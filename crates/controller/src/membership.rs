@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use highwater_consensus::{FollowerStatus, MemberChange, Members, ReplicaId, ReplicaStatus};
-use highwater_proto::{BrokerId, CollectTree as _};
+use highwater_proto::{BrokerId, CollectTree as _, SortIndirect as _};
 use highwater_storage::RaftIndex;
 
 use crate::image::ClusterImage;
@@ -239,7 +239,7 @@ impl ControllerView<'_> {
         // Prefer other leaving voters, then those that are behind, and pick the leader last.
         let mut others = self.voters_without(leaving);
         let keeps_up = |id| (self.followers.iter()).all(|it| it.replica != id || it.is_in_sync);
-        others.sort_by_key(|id| (!self.leaves(id), keeps_up(*id), *id == self.me, *id));
+        others.sort_indirect_by_key(|id| (!self.leaves(id), keeps_up(*id), *id == self.me, *id));
         for other in others {
             if left == largest_odd(left) {
                 break;

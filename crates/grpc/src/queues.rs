@@ -6,9 +6,9 @@ use highwater_net::AnswerCharges;
 use highwater_operations::{
     ConfigEdit, ConfigEdits, DescribedQueue, Operations, Resolution, ShareDialect, ShareHeartbeat,
 };
-use highwater_proto::CollectTree as _;
 use highwater_proto::queue::Start;
 use highwater_proto::v1;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use highwater_topic::config_keys::{self, Overrides, Setting};
 use tonic::{Request, Response, Status};
 
@@ -114,7 +114,7 @@ impl Queues {
         let described = groups.describe_queues(&caller, &group, None).await?;
         let described = described.into_iter().flatten();
         let mut queues = Vec::from_iter(described.map(|queue| self.description(queue)));
-        queues.sort_by(|a, b| topic_of(a).cmp(&topic_of(b)));
+        queues.sort_indirect_by(|a, b| topic_of(a).cmp(&topic_of(b)));
         Ok(Response::new(v1::DescribeQueuesResponse { queues }))
     }
 

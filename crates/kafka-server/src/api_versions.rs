@@ -4,6 +4,7 @@ use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
+use highwater_proto::SortIndirect as _;
 
 use super::call::Call;
 use super::dispatch::SERVED;
@@ -34,7 +35,7 @@ pub(super) async fn list(call: &Call, request: ApiVersionsRequest) -> ApiVersion
 /// The versions are listed beside an error too: clients choose their next request by them.
 pub(super) fn response(error_code: ErrorCode) -> ApiVersionsResponse {
     let mut api_keys = ApiVersion::advertised(SERVED.iter().copied());
-    api_keys.sort_by_key(|api| api.api_key);
+    api_keys.sort_indirect_by_key(|api| api.api_key);
     ApiVersionsResponse {
         error_code,
         api_keys,

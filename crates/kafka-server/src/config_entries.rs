@@ -3,6 +3,7 @@
 use highwater_config::Config;
 use highwater_kafka::messages::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
 use highwater_operations::{BrokerMetadata, default_replication_factor};
+use highwater_proto::SortIndirect as _;
 use highwater_topic::ShareConfig;
 use highwater_topic::config_keys::{self, Configuration, Key, Overrides, ValueType};
 
@@ -221,6 +222,6 @@ fn synonym(name: &str, value: String, source: Source) -> DescribeConfigsSynonym 
 
 fn sorted(entries: impl Iterator<Item = Entry>) -> Vec<Entry> {
     let mut entries: Vec<_> = entries.collect();
-    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    entries.sort_indirect_by(|a, b| a.name.cmp(&b.name));
     entries
 }

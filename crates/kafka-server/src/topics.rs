@@ -14,7 +14,7 @@ use highwater_kafka::messages::{
 };
 use highwater_net::access::{Permission, Resource};
 use highwater_operations::{AddPartitions, DeleteTopic, NewTopic, Ownership, Topics};
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, Reason, SortIndirect as _};
 use highwater_storage::Offset;
 use highwater_topic::config_keys;
 use uuid::Uuid;
@@ -107,7 +107,9 @@ fn new_topic(mut topic: CreatableTopic, validate_only: bool) -> Result<NewTopic,
     )?;
     let replicas = topic.replication_factor.into();
     let mut replication_factor = count(replicas, "replicas", Reason::InvalidReplicationFactor)?;
-    topic.assignments.sort_by_key(|one| one.partition_index);
+    topic
+        .assignments
+        .sort_indirect_by_key(|one| one.partition_index);
     if let Some(first) = topic.assignments.first() {
         if partitions.or(replication_factor).is_some() {
             return Err(invalid_request(

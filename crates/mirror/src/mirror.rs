@@ -11,7 +11,7 @@ use futures::future::LocalBoxFuture;
 use futures::lock::Mutex;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
-use highwater_proto::CollectTree as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use tokio::time::{sleep, timeout};
 
 pub use self::trust::Trust;
@@ -202,7 +202,7 @@ impl<'a> Mirror<'a> {
             ..last.clone()
         });
         let mut topics = Vec::from_iter(topics.into_values().chain(stalled));
-        topics.sort_by(|a, b| a.topic.cmp(&b.topic));
+        topics.sort_indirect_by(|a, b| a.topic.cmp(&b.topic));
         topics
     }
 

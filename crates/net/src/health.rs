@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use highwater_consensus::now_ms;
-use highwater_proto::FindingReason;
+use highwater_proto::{FindingReason, SortIndirect as _};
 use highwater_storage::mutex::lock;
 use highwater_storage::{LogId, Store};
 pub use log_finding::{Help, LogFinding, Trouble};
@@ -382,7 +382,7 @@ impl Health {
                 ),
             )
         }));
-        findings.sort_by_key(|finding| std::cmp::Reverse(finding.state));
+        findings.sort_indirect_by_key(|finding| std::cmp::Reverse(finding.state));
         findings
     }
 }

@@ -6,7 +6,7 @@ use highwater_controller::Topic;
 use highwater_machines::{unknown_topic, unknown_topic_id};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::is_topic_name;
-use highwater_proto::{ApiError, BrokerId, Reason, TopicId};
+use highwater_proto::{ApiError, BrokerId, Reason, SortIndirect as _, TopicId};
 
 use super::cluster::Cluster;
 use super::groups::OFFSETS_TOPIC;
@@ -37,7 +37,7 @@ impl Cluster {
                 .filter(|topic| may_see(caller, topic));
             seen.map(|topic| sources.topic_in_full(topic)).collect()
         });
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.sort_indirect_by(|a, b| a.name.cmp(&b.name));
         topics
     }
 

@@ -9,7 +9,7 @@ use highwater_controller::{
 use highwater_machines::HostedPartitions;
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::description::{self, BrokerDescription};
-use highwater_proto::{BrokerId, TopicId};
+use highwater_proto::{BrokerId, SortIndirect as _, TopicId};
 use uuid::Uuid;
 
 /// What clients need to know of a cluster.
@@ -144,7 +144,7 @@ impl Sources<'_> {
             let topic = Resource::Topic(&topic.name);
             caller.can(Permission::Describe, topic)
         });
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
+        topics.sort_indirect_by(|a, b| a.name.cmp(&b.name));
         topics.dedup_by_key(|topic| topic.id);
         let is_refused = |name: &&String| {
             let checked = caller.may(Permission::Describe, Resource::Topic(name));

@@ -11,7 +11,7 @@ use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::metrics;
 use highwater_partition::PartitionRole;
 use highwater_proto::description::DamagedRange;
-use highwater_proto::{ApiError, PartitionIndex, Reason, boxed};
+use highwater_proto::{ApiError, PartitionIndex, Reason, SortIndirect as _, boxed};
 use highwater_storage::{LogId, LogReader, Offset, RaftIndex};
 
 /// How long one call reads, far below the time limit of any client.
@@ -115,7 +115,7 @@ impl Scrubbing {
             let readers = replaced.into_iter().chain([here.reader.clone()]);
             logs.extend(readers.map(|reader| (Arc::clone(here), reader)));
         }
-        logs.sort_by_key(|(_, reader)| reader.id());
+        logs.sort_indirect_by_key(|(_, reader)| reader.id());
         Ok(logs)
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use highwater_proto::SortIndirect as _;
 use highwater_schema::limits::{MAX_IMPORTS, MAX_SCHEMA_BYTES};
 use highwater_schema::{
     Definition, LATEST, Mode, Reference, Registered, Schema, SchemaId, Version,
@@ -343,7 +344,7 @@ impl Decider<'_> {
         match &model {
             Ok(model) if normalize => {
                 definition.text = model.normalized_text();
-                definition.references.sort();
+                definition.references.sort_indirect();
             }
             Ok(model) => definition.text = model.text(),
             Err(_) => {}
@@ -417,7 +418,7 @@ impl Decider<'_> {
 
 fn sorted(references: &[Reference]) -> Vec<&Reference> {
     let mut sorted = Vec::from_iter(references);
-    sorted.sort();
+    sorted.sort_indirect();
     sorted
 }
 

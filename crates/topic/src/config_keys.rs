@@ -8,6 +8,8 @@ mod value;
 
 use std::collections::BTreeMap;
 
+use highwater_proto::SortIndirect as _;
+
 use self::table::{COMPACTION, KAFKA_ONLY, UNSUPPORTED};
 pub use self::table::{KEYS, OWNER, QUEUES, SUBJECT_STRATEGIES, VALIDATION};
 pub use self::tiering::REMOTE_STORAGE_ENABLE;
@@ -244,7 +246,7 @@ pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     let others = listed_if_set().filter(is_set);
     let keys = KEYS.iter().chain(compaction).chain(others);
     let mut settings: Vec<_> = keys.map(setting).collect();
-    settings.sort_by_key(|setting| setting.name);
+    settings.sort_indirect_by_key(|setting| setting.name);
     settings
 }
 

@@ -3,6 +3,7 @@
 use futures::{StreamExt as _, stream};
 use highwater_client::{Admin, GroupKind, GroupSummary};
 use highwater_commands::positions;
+use highwater_proto::SortIndirect as _;
 use serde_json::json;
 
 use crate::answer::Document;
@@ -19,7 +20,7 @@ pub(crate) async fn list(call: &Call<'_>) -> Result<Document, Error> {
     positions::locate(admin, &what, topic, &[], "describe").await?;
     let mut groups = admin.groups().await?;
     groups.retain(|group| group.committed_partitions > 0 || group.queues > 0);
-    groups.sort_by_key(|group| group.members == 0);
+    groups.sort_indirect_by_key(|group| group.members == 0);
     let mut unknown = groups.len().saturating_sub(MAX_GROUPS);
     groups.truncate(MAX_GROUPS);
     let asked = groups.into_iter().map(|group| async move {

@@ -9,7 +9,7 @@ use highwater_consensus::machine::Role;
 use highwater_controller::{CONTROLLER_GROUP, ClusterImage, Partition};
 use highwater_machines::HostedPartition;
 use highwater_partition::PartitionRole;
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, SortIndirect as _};
 use highwater_storage::Term;
 use tokio::sync::watch;
 
@@ -83,7 +83,7 @@ impl Leaders {
             .filter(|replica| in_sync.contains(&replica.id))
             .map(|replica| replica.broker)
             .collect();
-        brokers.sort_unstable();
+        brokers.sort_indirect();
         brokers.dedup();
         brokers
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use highwater_proto::BrokerId;
+use highwater_proto::{BrokerId, SortIndirect as _};
 use highwater_storage::mutex::lock;
 use uuid::Uuid;
 
@@ -55,7 +55,7 @@ impl Strangers {
             is_calling: at.elapsed() < CALLS_WITHIN,
         });
         let mut callers: Vec<_> = callers.collect();
-        callers.sort_by_key(|caller| !caller.is_calling);
+        callers.sort_indirect_by_key(|caller| !caller.is_calling);
         callers
     }
 

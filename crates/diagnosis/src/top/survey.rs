@@ -8,6 +8,7 @@ use highwater_client::{
     Admin, ApiError, BrokerDescription, Error, GroupKind, GroupSummary, PartitionDescription,
     Reason, TopicDescription, TopicPlacement,
 };
+use highwater_proto::SortIndirect as _;
 use tokio::time::timeout;
 
 use super::sample::{Broker, Group, Log, Partition, Queue, Queues, Sample, Topic};
@@ -35,7 +36,7 @@ pub async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Error> {
         topics: topics?,
         groups,
     };
-    sample.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    sample.topics.sort_indirect_by(|a, b| a.name.cmp(&b.name));
     Ok((sample, problem))
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use highwater_client::access::{
     Effect, Limits, Quota, QuotaChange, Rule, User, UserAction, Verifier,
 };
-use highwater_proto::CollectTree as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 
 use super::Access;
 
@@ -158,7 +158,8 @@ impl Plan {
         self.keep("rules", kept.len());
         let removed = removed.into_iter().map(|rule| (false, rule));
         let mut changes = Vec::from_iter(added.map(|rule| (true, rule)).chain(removed));
-        changes.sort_by_key(|(is_added, rule)| *is_added == (rule.effect == Effect::Allow));
+        changes
+            .sort_indirect_by_key(|(is_added, rule)| *is_added == (rule.effect == Effect::Allow));
         for some in changes.chunks(RULES_AT_ONCE) {
             let with = |sign| {
                 let chosen = some.iter().filter(move |(is_added, _)| *is_added == sign);
@@ -284,7 +285,7 @@ fn passwords(user: &User, now_ms: i64) -> [Vec<Verifier>; 2] {
             valid_until_ms: None,
             ..it.clone()
         }));
-        chosen.sort_by_key(|it| it.mechanism as u8);
+        chosen.sort_indirect_by_key(|it| it.mechanism as u8);
         chosen
     })
 }

@@ -9,7 +9,7 @@ use highwater_auth::jwt::Error::{Expired, Signature, UnknownKey};
 use highwater_auth::jwt::{self, Claims, KeySet, Refusal};
 use highwater_config::TokenConfig;
 use highwater_consensus::Clock;
-use highwater_proto::{FindingReason, Reason};
+use highwater_proto::{FindingReason, Reason, SortIndirect as _};
 use prometheus::IntGauge;
 use tokio::sync::{Notify, watch};
 use tracing::warn;
@@ -96,7 +96,7 @@ impl Tokens {
                 ..failure
             }
         })?;
-        claims.groups.sort();
+        claims.groups.sort_indirect();
         // No rule can name a group with an invalid name, so leaving it out changes nothing.
         let groups = claims
             .groups

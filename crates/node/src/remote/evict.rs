@@ -13,6 +13,7 @@ use highwater_machines::{HostedPartition, HostedPartitions};
 use highwater_partition::remote::Object;
 use highwater_partition::retention::{Appended, SegmentAges, new_log_start, should_roll};
 use highwater_partition::{LostObject, PartitionRole};
+use highwater_proto::SortIndirect as _;
 use highwater_proto::task::join_all;
 use highwater_remote::Error;
 use highwater_storage::mutex::lock;
@@ -69,7 +70,7 @@ pub(super) fn for_room(parts: &Parts, hosted: &HostedPartitions) -> HashMap<LogI
             }
         }
     }
-    segments.sort_unstable_by_key(|(bytes, ..)| std::cmp::Reverse(*bytes));
+    segments.sort_indirect_by_key(|(bytes, ..)| std::cmp::Reverse(*bytes));
     // Segments whose upload may not come must not keep those that can leave now.
     let mut wanted = [wanted; 2];
     for (_, log, segment, is_uploaded) in segments {

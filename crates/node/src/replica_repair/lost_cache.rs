@@ -5,7 +5,7 @@ use std::ops::Range;
 use highwater_machines::HostedPartition;
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_partition::PartitionRole;
-use highwater_proto::FindingReason;
+use highwater_proto::{FindingReason, SortIndirect as _};
 use highwater_storage::{LostTail, Offset};
 
 /// Partitions that get a finding of their own for one reason. A power loss hits all at once.
@@ -21,7 +21,7 @@ pub(super) fn findings<'a>(
 }
 
 fn abridged(mut all: Vec<HealthFinding>) -> Vec<HealthFinding> {
-    all.sort_by(|a, b| (&a.reason, &a.message).cmp(&(&b.reason, &b.message)));
+    all.sort_indirect_by(|a, b| (&a.reason, &a.message).cmp(&(&b.reason, &b.message)));
     let mut listed = Vec::new();
     for alike in all.chunk_by(|a, b| a.reason == b.reason) {
         listed.extend(alike.iter().take(MAX_LISTED).cloned());

@@ -10,7 +10,7 @@ use highwater_controller::{ClusterImage, Feature, Topic};
 use highwater_net::access::Caller;
 use highwater_net::audit::audited;
 use highwater_proto::description::Pruning;
-use highwater_proto::{ApiError, CollectTree as _, TopicId, boxed};
+use highwater_proto::{ApiError, CollectTree as _, SortIndirect as _, TopicId, boxed};
 use uuid::Uuid;
 
 use super::{Backups, of_bucket, refused};
@@ -61,7 +61,7 @@ impl Backups {
             .work(move |objects| deleted_topics(objects, &image).map_err(of_bucket))
             .await?;
         let mut names: Vec<_> = deleted.values().cloned().collect();
-        names.sort_unstable();
+        names.sort_indirect();
         if !validate_only {
             let audit = caller.change("backup_pruned", |event| {
                 event

@@ -13,7 +13,7 @@ use highwater_controller::{ClusterImage, Topic};
 use highwater_coordinator::RestoredOffsets;
 use highwater_net::access::{Permission, Resource};
 use highwater_proto::description::{RestorePlan, RestoredTopic};
-use highwater_proto::{ApiError, CollectTree as _, TopicId};
+use highwater_proto::{ApiError, CollectTree as _, SortIndirect as _, TopicId};
 
 use super::history::topic_in;
 use super::{
@@ -126,7 +126,7 @@ fn describe(
         }
     })?;
     let mut topics: Vec<_> = topics.into_values().collect();
-    topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    topics.sort_indirect_by(|one, other| one.name.cmp(&other.name));
     Ok(topics)
 }
 

@@ -7,7 +7,9 @@ use highwater_cluster::api_error;
 use highwater_coordinator::{self as coordinator, Command, DeleteOffsets, GroupSummary, GroupView};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::{Change, audited};
-use highwater_proto::{ApiError, CollectTree as _, PartitionIndex, TopicIdPartition, boxed};
+use highwater_proto::{
+    ApiError, CollectTree as _, PartitionIndex, SortIndirect as _, TopicIdPartition, boxed,
+};
 
 use super::{Asker, Groups, allowed, intake, results_of};
 use crate::confirmation::confirm_by;
@@ -85,7 +87,7 @@ impl Groups {
             let group = Resource::Group(&group.id);
             may_list || caller.can(Permission::Describe, group)
         });
-        list.groups.sort_by(|a, b| a.id.cmp(&b.id));
+        list.groups.sort_indirect_by(|a, b| a.id.cmp(&b.id));
         Ok(list)
     }
 

@@ -5,7 +5,7 @@ use highwater_cluster::api_error;
 use highwater_controller::{AlterGroupConfigs, Command, Feature};
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_net::audit::audited;
-use highwater_proto::{ApiError, Reason, boxed};
+use highwater_proto::{ApiError, Reason, SortIndirect as _, boxed};
 use highwater_topic::ShareConfig;
 use highwater_topic::config_keys::group::{DEAD_LETTER_AUTHOR, DEAD_LETTER_TOPIC, SESSION_TIMEOUT};
 use highwater_topic::config_keys::{Configuration as _, Overrides};
@@ -33,7 +33,7 @@ impl Groups {
         let image = self.coordinators.partitions.cluster.image();
         let mut groups = Vec::from_iter(image.configured_groups().cloned());
         groups.retain(|group| caller.can(Permission::DescribeConfigs, Resource::Group(group)));
-        groups.sort();
+        groups.sort_indirect();
         groups
     }
 

@@ -8,7 +8,7 @@ use highwater_coordinator::transaction::{Action, Answer, Command, Error, Owner, 
 use highwater_net::access::{Caller, Permission, Resource};
 use highwater_proto::description::{PartitionSet, TransactionDescription};
 use highwater_proto::transaction::Producer;
-use highwater_proto::{ApiError, PartitionIndex, TopicId, boxed};
+use highwater_proto::{ApiError, PartitionIndex, SortIndirect as _, TopicId, boxed};
 
 use super::{OwnerName, Transactions, await_markers};
 use crate::coordinators::{LocalCoordinator, hint_of, unexpected};
@@ -53,7 +53,7 @@ impl Transactions {
             };
             caller.can(Permission::Describe, resource)
         });
-        list.transactions.sort_by(|a, b| a.0.cmp(&b.0));
+        list.transactions.sort_indirect_by(|a, b| a.0.cmp(&b.0));
         Ok(list)
     }
 

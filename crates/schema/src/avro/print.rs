@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::io;
 
+use highwater_proto::SortIndirect as _;
 use serde::Serialize;
 use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 use serde_json::{Map, Serializer, Value};
@@ -155,7 +156,7 @@ impl Printer<'_> {
     fn aliases(&self, aliases: &[String]) -> Option<Vec<String>> {
         let mut aliases = aliases.to_vec();
         if self.style == Style::Normalized {
-            aliases.sort();
+            aliases.sort_indirect();
         }
         (!aliases.is_empty()).then_some(aliases)
     }

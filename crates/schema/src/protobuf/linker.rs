@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use highwater_proto::SortIndirect as _;
+
 use super::file::{
     Enum, Field, File, Label, Literal, MAX_NAME_BYTES, PACKED, Scope, TypeName, camel_case,
     qualified, quoted,
@@ -145,7 +147,7 @@ impl Linker {
                 .declare(at, &message.name, Meaning::Message(index), source)?;
             let name = self.symbols.get(inner).name.clone();
             let mut extension_ranges = message.extension_ranges.clone();
-            extension_ranges.sort_by_key(|range| *range.start());
+            extension_ranges.sort_indirect_by_key(|range| *range.start());
             let is_map_entry = message.as_map_entry().is_some();
             self.types.by_name.insert(name.clone(), index);
             self.types.messages.push(MessageType {
@@ -398,7 +400,7 @@ fn enum_type(name: &str, declared: &Enum) -> EnumType {
 }
 
 fn index_members(message: &mut MessageType) -> Result<(), String> {
-    message.members.sort_by_key(|member| member.number);
+    message.members.sort_indirect_by_key(|member| member.number);
     let mut pairs = message.members.array_windows();
     if let Some([one, other]) = pairs.find(|[one, other]| one.number == other.number) {
         return Err(format!(

@@ -3,15 +3,17 @@
 //! Messages are never moved, since records name them by index. Nor are the fields beside a group,
 //! whose body is such a message, nor the first value of an enum, which is its default.
 
+use highwater_proto::SortIndirect as _;
+
 use super::file::{Field, File, Options, Reserved, Scope, TypeName};
 
 pub(super) fn normalize(file: &mut File) {
-    file.imports.sort();
+    file.imports.sort_indirect();
     sort_scope(&mut file.scope);
     for_all_options(file, &|options| {
         // The sort is stable, so the values of a repeated option keep their order.
         let settings = &mut options.uninterpreted;
-        settings.sort_by(|one, other| one.name.cmp(&other.name));
+        settings.sort_indirect_by(|one, other| one.name.cmp(&other.name));
     });
 }
 
@@ -23,7 +25,7 @@ pub(super) fn drop_uninterpreted_options(file: &mut File) {
 /// This changes message indexes, so the result is only fit for comparing.
 pub(super) fn put_entries_last(scope: &mut Scope) {
     let messages = &mut scope.messages;
-    messages.sort_by_key(|message| message.as_map_entry().is_some());
+    messages.sort_indirect_by_key(|message| message.as_map_entry().is_some());
     for message in messages {
         put_entries_last(&mut message.scope);
     }
@@ -66,13 +68,17 @@ fn sort_scope(scope: &mut Scope) {
     for message in &mut scope.messages {
         sort_fields(&mut message.fields);
         sort_reserved(&mut message.reserved);
-        message.extension_ranges.sort_by_key(|range| *range.start());
+        message
+            .extension_ranges
+            .sort_indirect_by_key(|range| *range.start());
         sort_scope(&mut message.scope);
     }
-    scope.enums.sort_by(|one, other| one.name.cmp(&other.name));
+    scope
+        .enums
+        .sort_indirect_by(|one, other| one.name.cmp(&other.name));
     for one in &mut scope.enums {
         if let Some((_, others)) = one.values.split_first_mut() {
-            others.sort_by_key(|value| value.number);
+            others.sort_indirect_by_key(|value| value.number);
         }
         sort_reserved(&mut one.reserved);
     }
@@ -84,11 +90,11 @@ fn sort_fields(fields: &mut [Field]) {
         .iter()
         .any(|field| matches!(field.kind, TypeName::Group(_)))
     {
-        fields.sort_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
+        fields.sort_indirect_by(|a, b| (&a.extendee, a.number).cmp(&(&b.extendee, b.number)));
     }
 }
 
 fn sort_reserved(reserved: &mut Reserved) {
-    reserved.ranges.sort_by_key(|range| *range.start());
-    reserved.names.sort();
+    reserved.ranges.sort_indirect_by_key(|range| *range.start());
+    reserved.names.sort_indirect();
 }

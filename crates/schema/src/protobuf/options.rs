@@ -10,6 +10,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_proto::SortIndirect as _;
+
 use super::file::{Field, File, Label, Literal, Options, Scope, Setting, qualified, quoted};
 use super::scalar::{Scalar, low_bits};
 use super::symbols::{Meaning, ROOT, Symbols};
@@ -289,7 +291,7 @@ impl<'a> Interpreter<'a> {
                     items.push(self.decode_value(member, &[raw], at, depth)?);
                 }
                 if self.types.map_entry(member).is_some() {
-                    items.sort();
+                    items.sort_indirect();
                 }
                 if items.is_empty() {
                     continue;

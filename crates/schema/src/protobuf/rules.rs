@@ -5,6 +5,8 @@
 use std::collections::HashSet;
 use std::ops::RangeInclusive;
 
+use highwater_proto::SortIndirect as _;
+
 use super::file::{
     ALLOW_ALIAS, Enum, Field, File, Label, MAP_ENTRY, MAX_FIELD_NUMBER, Message, PACKED, Scope,
     TypeName, qualified,
@@ -189,7 +191,7 @@ fn check_reserved<'a>(
     names: &[String],
     mut used: impl Iterator<Item = (&'a String, i32)>,
 ) -> Result<()> {
-    ranges.sort_by_key(|range| *range.start());
+    ranges.sort_indirect_by_key(|range| *range.start());
     let mut pairs = ranges.array_windows();
     if ranges.iter().any(RangeInclusive::is_empty) || pairs.any(|[a, b]| a.end() >= b.start()) {
         return Err("its ranges overlap, or one ends before it starts".to_owned());

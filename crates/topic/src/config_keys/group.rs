@@ -1,6 +1,8 @@
 //! Every group config. Those of share groups have Kafka's names and, but for the copy in a dead
 //! letter, its defaults; their ranges are wider. Kafka does not have those that begin with `queue`.
 
+use highwater_proto::SortIndirect as _;
+
 use super::table::stored_only;
 use super::value::{Kind, Value};
 use super::{ConfigError, Configuration, Effect, Key, Overrides, Setting};
@@ -271,7 +273,7 @@ pub fn describe(overrides: &Overrides) -> Vec<Setting> {
     let listed =
         ShareConfig::keys().filter(|key| key.is_honoured() || overrides.contains_key(key.name));
     let mut settings: Vec<_> = listed.map(setting).collect();
-    settings.sort_by_key(|setting| setting.name);
+    settings.sort_indirect_by_key(|setting| setting.name);
     settings
 }
 

@@ -15,6 +15,7 @@ use highwater_client::{Client, ConsumedRecord, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
 use highwater_formats::schemas::Decoded;
+use highwater_proto::SortIndirect as _;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cursor::Cursor;
@@ -148,7 +149,7 @@ impl Scan<'_> {
             page.unavailable
                 .extend(lane.is_silent.then_some(lane.partition));
         }
-        page.unavailable.sort_unstable();
+        page.unavailable.sort_indirect();
         // Or a last partition that has not been begun would pass for one that was added.
         let last = self.selection.partitions.iter().max();
         if let Some(last) = last.filter(|it| self.follows() && !cursor.offsets.contains_key(it)) {

@@ -1,6 +1,7 @@
 //! `highwater app delete`
 
 use clap::Args;
+use highwater_proto::SortIndirect as _;
 use highwater_streams_plan::topics;
 use highwater_terminal::counted;
 use serde_json::json;
@@ -40,7 +41,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     // The plan goes last, so that an interrupted deletion can be repeated.
     let plan = topics::plan(&app.name);
-    app.topics.sort_by_key(|topic| topic.name == plan);
+    app.topics.sort_indirect_by_key(|topic| topic.name == plan);
     for topic in &app.topics {
         let deleted = admin.delete_topic(&topic.name, Some(topic.id)).await;
         deleted.map_err(failure)?;

@@ -14,6 +14,7 @@ use futures::{StreamExt as _, stream};
 use highwater_client::{Admin, BrokerDescription, Topology, question};
 use highwater_diagnosis::view::cluster::{self, Health, Info};
 use highwater_diagnosis::view::topic::Topic;
+use highwater_proto::SortIndirect as _;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
@@ -177,7 +178,7 @@ impl Collector<'_> {
             self.missing.borrow_mut().push(note);
         }
         let mut topics = Vec::from_iter(answers.into_iter().flatten());
-        topics.sort_by(|one, other| one.topic.cmp(&other.topic));
+        topics.sort_indirect_by(|one, other| one.topic.cmp(&other.topic));
         topics
     }
 }

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use highwater_client::{Admin, BrokerDescription, ClientConnection, Silence, question};
+use highwater_proto::SortIndirect as _;
 use highwater_proto::task::join_all;
 use highwater_terminal::{Table, human_bytes};
 use serde::Serialize;
@@ -37,7 +38,9 @@ pub(crate) async fn run(context: &CommandContext) -> Result<(), Failure> {
     let brokers = context.overview(&admin, what).await?.brokers;
     let answers = join_all(brokers.iter().map(|broker| measure(&admin, broker))).await;
     let mut clients = answers::join(context, what, &brokers, answers)?;
-    clients.sort_by_key(|client| Reverse(client.bytes_in_per_second + client.bytes_out_per_second));
+    clients.sort_indirect_by_key(|client| {
+        Reverse(client.bytes_in_per_second + client.bytes_out_per_second)
+    });
     context.answer(|| text(&clients), || &clients)
 }
 

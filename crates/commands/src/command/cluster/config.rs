@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use highwater_client::{Admin, BrokerConfigValue, BrokerDescription, Silence, question};
+use highwater_proto::SortIndirect as _;
 use highwater_proto::task::join_all;
 use highwater_terminal::{Table, near_names};
 use serde::Serialize;
@@ -134,7 +135,7 @@ async fn get(selection: &Selection, context: &CommandContext) -> Result<(), Fail
     };
     let wanted = BTreeSet::from_iter(values.iter().filter(is_wanted).map(|it| it.key.clone()));
     values.retain(|value| wanted.contains(&value.key));
-    values.sort_by(|one, other| one.key.cmp(&other.key));
+    values.sort_indirect_by(|one, other| one.key.cmp(&other.key));
     context.answer(|| table(&values, brokers.len()), || &values)
 }
 

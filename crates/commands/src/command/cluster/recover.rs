@@ -15,6 +15,7 @@ use highwater_client::election::Outlook;
 use highwater_client::{
     Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, RemainingReplica, SilentBroker,
 };
+use highwater_proto::SortIndirect as _;
 use highwater_terminal::{Table, counted};
 
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
@@ -243,7 +244,7 @@ async fn await_loss(
         let lost = look(admin, options).await?;
         let silent = lost.iter().flat_map(may_be_back);
         let mut brokers: Vec<_> = silent.map(|silent| silent.broker).collect();
-        brokers.sort_unstable();
+        brokers.sort_indirect();
         brokers.dedup();
         if brokers.is_empty() {
             return Ok(lost);
@@ -296,7 +297,7 @@ async fn recover(
     context: &CommandContext,
 ) -> Vec<OfflinePartition> {
     // The recovery of the others asks the coordinators about transactions.
-    lost.sort_by_key(|it| !is_coordinator(it));
+    lost.sort_indirect_by_key(|it| !is_coordinator(it));
     let mut recovered = Vec::new();
     for partition in lost {
         match admin.recover_partition(&partition).await {

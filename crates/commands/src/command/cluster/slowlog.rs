@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_client::{Admin, BrokerDescription, Silence, SlowOperation, question};
+use highwater_proto::SortIndirect as _;
 use highwater_proto::task::join_all;
 use highwater_terminal::{Table, Time};
 use jiff::Timestamp;
@@ -50,10 +51,10 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let brokers = context.overview(&admin, what).await?.brokers;
     let asked = brokers.iter().map(|one| ask(&admin, one, options.last.0));
     let mut entries = answers::join(context, what, &brokers, join_all(asked).await)?;
-    entries.sort_by_key(|entry| Reverse(entry.duration_ms));
+    entries.sort_indirect_by_key(|entry| Reverse(entry.duration_ms));
     let is_any = !entries.is_empty();
     entries.truncate(options.count);
-    entries.sort_by(|one, other| one.started.cmp(&other.started));
+    entries.sort_indirect_by(|one, other| one.started.cmp(&other.started));
     let text = || match is_any {
         true => table(&entries),
         false => "no finished operation took 5 ms or longer\n".to_owned(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_client::{Client, ConsumedRecord, Error, StartOffset};
+use highwater_proto::SortIndirect as _;
 use highwater_terminal::Table;
 use serde::Serialize;
 
@@ -92,7 +93,7 @@ pub(super) async fn run(
 
 /// Keeps the most recent, the oldest first.
 fn keep_last(letters: &mut Vec<Shown>, count: usize) {
-    letters.sort_by_key(|letter| letter.timestamp_ms);
+    letters.sort_indirect_by_key(|letter| letter.timestamp_ms);
     letters.drain(..letters.len().saturating_sub(count));
 }
 

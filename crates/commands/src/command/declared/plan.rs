@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::TopicId;
+use highwater_proto::SortIndirect as _;
 
 use super::file::{Declared, SourcePosition};
 use crate::retention_change::{Change, keeps_less};
@@ -273,7 +274,7 @@ fn config_changes(topic: &Declared, known: &Existing) -> Vec<ConfigChange> {
         to: None,
     });
     let mut changes: Vec<ConfigChange> = set.chain(unset).collect();
-    changes.sort_by(|a, b| a.name.cmp(&b.name));
+    changes.sort_indirect_by(|a, b| a.name.cmp(&b.name));
     changes
 }
 

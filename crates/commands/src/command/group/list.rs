@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use highwater_client::{Admin, CoordinatedGroups, GroupKind, GroupSummary, Reason, question};
+use highwater_proto::SortIndirect as _;
 use highwater_proto::task::join_all;
 use highwater_terminal::{Table, counted, near_names};
 use tokio::time::timeout;
@@ -91,7 +92,7 @@ fn combined(answers: Vec<CoordinatedGroups>) -> (Vec<GroupSummary>, Option<usize
         .into_iter()
         .flat_map(|answer| answer.groups)
         .collect();
-    groups.sort_by(|a, b| a.id.cmp(&b.id));
+    groups.sort_indirect_by(|a, b| a.id.cmp(&b.id));
     groups.dedup_by(|a, b| a.id == b.id);
     (groups, missing.map(|missing| missing.len()))
 }

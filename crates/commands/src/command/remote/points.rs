@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use highwater_client::age::{since, span};
 use highwater_client::{Admin, Point, Reason};
+use highwater_proto::SortIndirect as _;
 use highwater_terminal::{Progress, Table, Time, counted};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -114,7 +115,7 @@ pub(crate) async fn clusters(context: &CommandContext) -> Result<(), Failure> {
     let points = admin.backed_up_clusters();
     let points = explaining(&admin, context, (&Progress::hidden(), PATIENCE), points).await;
     let mut points = points.map_err(|error| explain(what, &error))?;
-    points.sort_by_key(|point| point.time_ms);
+    points.sort_indirect_by_key(|point| point.time_ms);
     show(points, "no cluster has a point in this bucket\n", context)
 }
 

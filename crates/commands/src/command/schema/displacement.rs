@@ -4,6 +4,7 @@
 use std::cmp::Reverse;
 
 use highwater_client::schemas::{Mode, Registered, Version};
+use highwater_proto::SortIndirect as _;
 use highwater_schema::failover::{self, SKIPS};
 
 use super::plan::{Contents, Deletion, Registry};
@@ -46,7 +47,7 @@ impl<'a> Displacement<'a> {
         for old in to.versions().filter(makes_way) {
             all.push(Self::of(old, from, to, &all));
         }
-        all.sort_by_key(|it| Reverse(it.old.version));
+        all.sort_indirect_by_key(|it| Reverse(it.old.version));
         all
     }
 

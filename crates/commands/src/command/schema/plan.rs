@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::schemas::{Definition, Mode, Reference, Registered, Settings, Version};
+use highwater_proto::SortIndirect as _;
 use highwater_schema::limits::MAX_SCHEMA_BYTES;
 use highwater_schema::{InvalidSchema, Schema};
 use highwater_terminal::{Progress, counted};
@@ -148,7 +149,7 @@ impl Contents {
     /// Its versions, each behind those that it refers to; and apart, those that lack one.
     fn in_order(&self) -> (Vec<&Version>, Vec<&Version>) {
         let mut waiting = Vec::from_iter(self.versions.values());
-        waiting.sort_by_key(|it| it.id);
+        waiting.sort_indirect_by_key(|it| it.id);
         let (mut ordered, mut placed) = (Vec::new(), BTreeSet::new());
         loop {
             let count = waiting.len();

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use highwater_diagnosis::Accuracy;
 use highwater_diagnosis::top::View;
+use highwater_proto::SortIndirect as _;
 use highwater_terminal::{Table, human_bytes};
 
 /// A screen size, in characters.
@@ -61,7 +62,7 @@ fn brokers(view: &View, rows: usize) -> Table {
     let mut table = Table::new(["BROKER", "STATE", "LEADERS", "REPLICAS"]);
     // Those that are down come first.
     let mut brokers: Vec<_> = view.brokers.iter().collect();
-    brokers.sort_by_key(|broker| broker.alive);
+    brokers.sort_indirect_by_key(|broker| broker.alive);
     for broker in brokers.into_iter().take(rows) {
         let state = if broker.alive { "up" } else { "down" };
         table.row([&broker.broker, &state, &broker.leaders, &broker.replicas]);
@@ -81,7 +82,7 @@ fn topics(view: &View, rows: usize) -> Table {
         if has_compacted { "DIRTY" } else { "" },
     ]);
     let mut topics: Vec<_> = view.topics.iter().collect();
-    topics.sort_by_key(|topic| Reverse(topic.records_per_second));
+    topics.sort_indirect_by_key(|topic| Reverse(topic.records_per_second));
     for topic in topics.into_iter().take(rows) {
         table.row([
             &topic.topic,
@@ -99,7 +100,7 @@ fn topics(view: &View, rows: usize) -> Table {
 fn groups(view: &View, rows: usize) -> Table {
     let mut table = Table::new(["GROUP", "STATE", "MEMBERS", "LAG", "RECORDS/S"]);
     let mut groups: Vec<_> = view.groups.iter().collect();
-    groups.sort_by_key(|group| Reverse(group.lag));
+    groups.sort_indirect_by_key(|group| Reverse(group.lag));
     for group in groups.into_iter().take(rows) {
         let lag = group.lag.map(|lag| group.lag_accuracy.show(lag));
         table.row([

@@ -2,6 +2,8 @@
 
 use std::mem;
 
+use highwater_proto::SortIndirect as _;
+
 use super::{Compiler, Json, Result};
 use crate::json::decimal::{Decimal, MAX_DIVISOR_DIGITS};
 use crate::json::model::{ANY, Bound, Items, Node, Properties, Rule, Side, Size};
@@ -74,7 +76,7 @@ impl<'a> Compiler<'a> {
         {
             self.count(values.iter().map(Value::weight).sum())?;
             let mut values: Vec<_> = values.iter().map(Value::to_static).collect();
-            values.sort();
+            values.sort_indirect();
             types = types
                 & values
                     .iter()

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, Error, OfflinePartition};
 use highwater_diagnosis::quoted;
+use highwater_proto::SortIndirect as _;
 
 use super::apps::Apps;
 use super::{is_coordinator, is_unread, some_of};
@@ -20,7 +21,7 @@ pub(super) fn older_offsets(lost: &[OfflinePartition]) -> Option<String> {
     lossy().next()?;
     let count: usize = lossy().map(|lost| lost.group_count as usize).sum();
     let mut groups = Vec::from_iter(lossy().flat_map(|lost| lost.groups.clone()));
-    groups.sort_unstable();
+    groups.sort_indirect();
     let gone = "Groups that the kept replicas do not know yet are lost, and start like new \
                 ones. So does a share group in a topic that they do not know it to read: with \
                 share.auto.offset.reset=latest, start its workers before you add partitions";
