@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use highwater_client::{Admin, Error, GroupKind, Reason, TopicPartition};
+use highwater_proto::CollectTree as _;
 use regex::Regex;
 
 use crate::age::millis;
@@ -78,7 +79,7 @@ pub async fn explain_group(
         }
     }
     let existing = admin.topology(&[]).await?.topics;
-    let existing: BTreeSet<String> = existing.into_iter().map(|topic| topic.name).collect();
+    let existing: BTreeSet<String> = existing.into_iter().map(|topic| topic.name).collect_tree();
     let mut topics = facts.topics();
     topics.extend(existing.iter().filter(|_| wanted.is_some()).cloned());
     if let Some(regex) = wanted {

@@ -11,6 +11,7 @@ use highwater_client::{
     PartitionPlacement, QueueDescription, Reason, ReplicaState, Silence, TopicDescription,
     TopicPartition, Topology, TransactionDescription, merge_topic_views,
 };
+use highwater_proto::CollectTree as _;
 use highwater_proto::task::join_all;
 
 use crate::age::millis;
@@ -54,7 +55,7 @@ impl Brokers {
             question::elections(admin, &topology.brokers)
         );
         let by_id = |report: BrokerReport| (report.broker.id, report.status);
-        let statuses: BTreeMap<_, _> = reports?.into_iter().map(by_id).collect();
+        let statuses: BTreeMap<_, _> = reports?.into_iter().map(by_id).collect_tree();
         let (mut moves, mut open_transactions) = (Vec::new(), Vec::new());
         if (statuses.values().flatten()).any(|status| status.cluster.controller.is_some()) {
             // These details are left out if they take long.
@@ -89,7 +90,7 @@ impl Brokers {
             let said = said.map_err(ReplicaHealth::from).transpose()?;
             Some((broker.id, said))
         });
-        let said = join_all(asked).await.into_iter().flatten().collect();
+        let said = join_all(asked).await.into_iter().flatten().collect_tree();
         self.combine(name, &said)
     }
 
@@ -318,7 +319,9 @@ impl GroupFacts {
             members: described.members,
             empty_since_ms: described.empty_since_ms,
             fenced: described.fenced,
-            committed: committed.map(|(at, commit)| (at, facts(commit))).collect(),
+            committed: committed
+                .map(|(at, commit)| (at, facts(commit)))
+                .collect_tree(),
             unstable: commits.unstable,
             queues: None,
         }
@@ -338,7 +341,7 @@ impl GroupFacts {
             };
             (place, facts)
         };
-        self.queues = Some(queues.into_iter().map(facts).collect());
+        self.queues = Some(queues.into_iter().map(facts).collect_tree());
     }
 
     /// Topics that the group has to do with, by name.
@@ -351,7 +354,7 @@ impl GroupFacts {
         let of_queues = self.queues.iter().flat_map(BTreeMap::keys);
         let places = self.committed.keys().chain(of_queues);
         let places = places.chain(of_members).chain(of_fenced);
-        let mut topics: BTreeSet<_> = places.map(|place| place.topic.to_string()).collect();
+        let mut topics: BTreeSet<_> = places.map(|place| place.topic.to_string()).collect_tree();
         let subscribed = self.members.iter().flat_map(|member| &member.topics);
         topics.extend(subscribed.cloned());
         // What members had of topics that were deleted since.

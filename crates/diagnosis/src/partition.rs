@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use highwater_client::election::{Election, Outlook, Standing};
 use highwater_client::{Finding, FindingReason};
+use highwater_proto::CollectTree as _;
 
 use crate::age::{since, span};
 use crate::bucket;
@@ -54,7 +55,7 @@ impl PartitionFacts {
             .filter(|_| !self.replicas.iter().any(is_starting));
         self.election.clone().unwrap_or_else(|| Election {
             replicas: self.replicas.iter().map(|one| one.broker).collect(),
-            standings: self.replicas.iter().map(standing).collect(),
+            standings: self.replicas.iter().map(standing).collect_tree(),
             leaderless_for: Duration::from_millis(leaderless.map_or(0, |one| one.for_ms)),
             ..Election::default()
         })

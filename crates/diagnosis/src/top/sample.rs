@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_proto::CollectTree as _;
+
 use crate::count::Held;
 
 /// The cluster at one moment. All lists are by name or id.
@@ -89,8 +91,8 @@ impl Sample {
     /// All partitions of the topics in which a group has a committed or assigned partition.
     pub(super) fn partitions_read_by(&self, group: &Group) -> BTreeSet<(String, u32)> {
         let known = group.committed.keys().chain(&group.assigned);
-        let names: BTreeSet<&str> = known.clone().map(|(name, _)| name.as_str()).collect();
-        let mut places: BTreeSet<_> = known.cloned().collect();
+        let names: BTreeSet<&str> = known.clone().map(|(name, _)| name.as_str()).collect_tree();
+        let mut places: BTreeSet<_> = known.cloned().collect_tree();
         for topic in names.into_iter().filter_map(|name| self.topic(name)) {
             for partition in &topic.partitions {
                 places.insert((topic.name.clone(), partition.number));

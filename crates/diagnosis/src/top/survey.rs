@@ -8,7 +8,7 @@ use highwater_client::{
     Admin, ApiError, BrokerDescription, Error, GroupKind, GroupSummary, PartitionDescription,
     Reason, TopicDescription, TopicPlacement,
 };
-use highwater_proto::SortIndirect as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use tokio::time::timeout;
 
 use super::sample::{Broker, Group, Log, Partition, Queue, Queues, Sample, Topic};
@@ -84,7 +84,7 @@ async fn group(admin: &Admin, listed: GroupSummary) -> Result<Group, Error> {
     }
     let committed = admin.committed_offsets(&listed.id).await?.into_iter();
     let committed = committed.map(|(at, offset)| ((at.topic.to_string(), at.partition), offset.0));
-    group.committed = committed.collect();
+    group.committed = committed.collect_tree();
     group.assigned = assigned(admin, &listed).await;
     Ok(group)
 }

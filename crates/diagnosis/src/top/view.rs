@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use highwater_proto::CollectTree as _;
 use serde::Serialize;
 
 use super::sample::{Group, Partition, Sample, Topic};
@@ -99,7 +100,7 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
         .topics
         .iter()
         .map(|topic| (topic.id.as_slice(), topic))
-        .collect();
+        .collect_tree();
     let view = |topic: &Topic| {
         let earlier = known.get(topic.id.as_slice());
         let (mut records, mut bytes, mut held) = (0, 0, 0);
@@ -145,7 +146,7 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
         .groups
         .iter()
         .map(|group| (group.id.as_str(), group))
-        .collect();
+        .collect_tree();
     let view = |group: &Group| {
         let earlier = known.get(group.id.as_str());
         let places = after.partitions_read_by(group);

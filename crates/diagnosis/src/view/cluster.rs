@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_client::{BrokerReport, BrokerStatus, ClusterHealth, Finding, HealthState};
+use highwater_proto::CollectTree as _;
 use serde::Serialize;
 
 /// The cluster.
@@ -59,7 +60,7 @@ impl From<&ClusterHealth> for Info {
     fn from(cluster: &ClusterHealth) -> Self {
         let topology = &cluster.topology;
         let described = || cluster.answers().map(|one| &one.cluster);
-        let versions: BTreeSet<&str> = described().map(|one| one.version.as_str()).collect();
+        let versions: BTreeSet<&str> = described().map(|one| one.version.as_str()).collect_tree();
         let newest = described().max_by_key(|one| one.feature_level);
         let leader = cluster
             .answers()

@@ -6,6 +6,7 @@ use highwater_client::{
     Admin, Error, GroupCommits, GroupConfig, GroupDescription, GroupKind, Isolation,
     MemberDescription, Offset, TopicPartition, lag,
 };
+use highwater_proto::CollectTree as _;
 use highwater_proto::task::join_all;
 use serde::Serialize;
 
@@ -162,14 +163,14 @@ async fn partitions(
         }
     }
     let known = commits.offsets.keys().chain(members.keys().copied());
-    let names: BTreeSet<&str> = known.clone().map(|place| &*place.topic).collect();
+    let names: BTreeSet<&str> = known.clone().map(|place| &*place.topic).collect_tree();
     let describe = async |name| {
         let asking = tokio::time::timeout(LEADER_PATIENCE, admin.topic(name));
         Some((name, asking.await.ok()?.ok()?.partitions))
     };
     let topics = join_all(names.into_iter().map(describe)).await;
-    let topics = BTreeMap::from_iter(topics.into_iter().flatten());
-    let mut places: BTreeSet<TopicPartition> = known.cloned().collect();
+    let topics: BTreeMap<_, _> = topics.into_iter().flatten().collect_tree();
+    let mut places: BTreeSet<TopicPartition> = known.cloned().collect_tree();
     for (name, described) in &topics {
         places.extend(described.iter().map(|one| TopicPartition {
             topic: (*name).into(),

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{Admin, ConsumedRecord, Offset, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_formats::json_record;
+use highwater_proto::CollectTree as _;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
@@ -40,7 +41,11 @@ pub(crate) async fn keys(call: &Call<'_>) -> Result<Document, Error> {
     if page.scanned_records == 0 {
         selection.check_may_read(call).await?;
     }
-    let mut partitions = BTreeMap::from_iter(selection.partitions.iter().map(|at| (*at, 0_u64)));
+    let mut partitions: BTreeMap<_, _> = selection
+        .partitions
+        .iter()
+        .map(|at| (*at, 0_u64))
+        .collect_tree();
     // Each with the partition of its newest record.
     let mut keys: HashMap<&[u8], (u64, u32)> = HashMap::new();
     for (partition, key) in &page.taken {

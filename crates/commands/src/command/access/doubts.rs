@@ -11,6 +11,7 @@ use highwater_client::access::{
     Verdict,
 };
 use highwater_controller::is_topic_name;
+use highwater_proto::CollectTree as _;
 use highwater_terminal::near_names;
 
 use super::rules::reaching_topics;
@@ -30,7 +31,10 @@ impl Doubts {
         let mut notes = of_principals(admin, rules.iter().map(|rule| &rule.principal)).await;
         notes.extend(of_resources(admin, rules).await);
         let denials = rules.iter().filter(|rule| rule.effect == Effect::Deny);
-        for who in BTreeSet::from_iter(denials.map(|rule| &rule.principal)) {
+        for who in denials
+            .map(|rule| &rule.principal)
+            .collect_tree::<BTreeSet<_>>()
+        {
             if standing(admin, who).await == Some(Verdict::Administrator) {
                 notes.push(format!(
                     "{who} is an administrator, whom no deny rule binds"
@@ -110,7 +114,7 @@ pub(super) async fn of_principals<'a>(
     admin: &Admin,
     principals: impl IntoIterator<Item = &'a Principal>,
 ) -> Vec<String> {
-    let mut principals = BTreeSet::from_iter(principals);
+    let mut principals: BTreeSet<_> = principals.collect_tree();
     principals.retain(|who| !matches!(who.name(), "*" | "ANONYMOUS"));
     let names = Vec::from_iter(principals.iter().filter_map(|who| who.user_name()));
     let users = known_users(admin, &names).await;
@@ -139,7 +143,7 @@ async fn known_users(admin: &Admin, wanted: &[&str]) -> Option<BTreeSet<String>>
     let is_known = |user: &User| !user.is_blocked || user.is_admin || !user.verifiers.is_empty();
     let ask = async |name: Option<&str>| {
         let users = admin.users(name).await.ok()?.into_iter().filter(is_known);
-        Some(BTreeSet::from_iter(users.map(|user| user.name)))
+        Some(users.map(|user| user.name).collect_tree::<BTreeSet<_>>())
     };
     match wanted {
         [] => Some(BTreeSet::new()),
@@ -220,5 +224,5 @@ pub(super) async fn of_resources(admin: &Admin, rules: &[Rule]) -> BTreeSet<Stri
         let hint = suggest(&pattern.name, topics.iter())?;
         Some(format!("no topic is called {name} yet; {hint}"))
     };
-    rules.iter().filter_map(note).collect()
+    rules.iter().filter_map(note).collect_tree()
 }

@@ -8,6 +8,7 @@ use highwater_client::Admin;
 use highwater_client::access::{
     Login, Operation, Outcome, Principal, ResourceType, Rule, RuleFilter, RulesChange,
 };
+use highwater_proto::CollectTree as _;
 use highwater_terminal::{Table, counted};
 
 use super::doubts::Doubts;
@@ -89,7 +90,10 @@ async fn apply(
         return Err(Failure::new(WHAT, why).remedy("to remove a rule: highwater revoke --help"));
     }
     let admin = context.connect(WHAT).await?.admin();
-    let named: BTreeSet<_> = rules.iter().map(|rule| rule.principal.clone()).collect();
+    let named: BTreeSet<_> = rules
+        .iter()
+        .map(|rule| rule.principal.clone())
+        .collect_tree();
     let remove = if prune {
         vec![RuleFilter::default()]
     } else {
@@ -113,7 +117,7 @@ async fn note_other_principals(
         .await
         .unwrap_or_default();
     let principals = existing.iter().map(|rule| &rule.principal);
-    let others: BTreeSet<_> = principals.filter(|it| !named.contains(*it)).collect();
+    let others: BTreeSet<_> = principals.filter(|it| !named.contains(*it)).collect_tree();
     if others.is_empty() {
         return;
     }
@@ -188,7 +192,11 @@ pub(super) fn print(
 pub(super) async fn binding(admin: &Admin, login: &Login, kind: ResourceType) -> Vec<Rule> {
     let everybody = words::principal("*").ok();
     let mut rules = Vec::new();
-    for principal in BTreeSet::from_iter(login.principals().chain(&everybody)) {
+    for principal in login
+        .principals()
+        .chain(&everybody)
+        .collect_tree::<BTreeSet<_>>()
+    {
         let filter = RuleFilter {
             resource_type: Some(kind),
             ..RuleFilter::of(principal.clone())

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use highwater_client::{Admin, Error, Reason, TopicDescription, TopicSummary};
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{Plan, topics};
 
 /// The topics that the app owns, of those with a name that it may make.
@@ -33,7 +34,9 @@ pub(super) fn step_topics(app: &str, plan: &Plan) -> BTreeSet<String> {
     let kept = plan.state.values().map(|it| topics::state(app, &it.stage));
     let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
     let moved = inputs.filter(|input| input.moved_format.is_some());
-    BTreeSet::from_iter(logs.chain(kept).chain(moved.map(|it| it.topic.clone())))
+    logs.chain(kept)
+        .chain(moved.map(|it| it.topic.clone()))
+        .collect_tree::<BTreeSet<_>>()
 }
 
 /// A user may make the app the owner of an output too, and give it a name like that of a state log

@@ -12,6 +12,7 @@ use highwater_client::{
     ApiError, Client, Compression, ConsumedRecord, Error, Isolation, Reason, StartOffset,
     TopicDescription, TransactionalProducer,
 };
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{PLAN_KEY, Plan, headers, topics};
 use highwater_terminal::counted;
 use serde::Serialize;
@@ -198,7 +199,7 @@ fn ask(
         return Ok(());
     }
     let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
-    let topics: BTreeSet<_> = inputs.map(|input| input.topic.as_str()).collect();
+    let topics: BTreeSet<_> = inputs.map(|input| input.topic.as_str()).collect_tree();
     let deed = format!(
         "append dead records to {}",
         Vec::from_iter(topics).join(", ")

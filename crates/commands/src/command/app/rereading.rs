@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use highwater_client::{Admin, ConsumedRecord, Error, TopicDescription};
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{PLAN_KEY, Plan};
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +71,9 @@ impl Rereading {
         all.push(Self {
             dead_id: dead.id.to_string(),
             dead_end,
-            starts: same.map(|(topic, (_, starts))| (topic, starts)).collect(),
+            starts: same
+                .map(|(topic, (_, starts))| (topic, starts))
+                .collect_tree(),
             has_events,
             undone_from: None,
         });
@@ -87,7 +90,9 @@ impl Rereading {
         Self {
             dead_id: dead.id.to_string(),
             dead_end: undone.end,
-            starts: inputs.map(|(topic, (_, starts))| (topic, starts)).collect(),
+            starts: inputs
+                .map(|(topic, (_, starts))| (topic, starts))
+                .collect_tree(),
             has_events: false,
             undone_from: Some(undone.start),
         }

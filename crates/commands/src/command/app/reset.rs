@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use highwater_client::{Admin, Client, Error, Offset, Producer, Record, TopicSummary};
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{INPUTS_KEY, Input, PLAN_KEY, Plan, UNFINISHED, topics};
 use highwater_terminal::{Table, counted};
 use jiff::Timestamp;
@@ -182,7 +183,7 @@ async fn inputs(
 ) -> Result<Vec<TopicSummary>, Failure> {
     let failure = |error| explain(what, &error);
     let planned = plan.stages.iter().flat_map(|stage| &stage.inputs);
-    let mut read: BTreeSet<_> = planned.map(|input| input.topic.clone()).collect();
+    let mut read: BTreeSet<_> = planned.map(|input| input.topic.clone()).collect_tree();
     let committed = or_no_group(admin.committed_offsets(&app.name).await).map_err(failure)?;
     read.extend(
         committed

@@ -7,6 +7,7 @@ use clap::Args;
 use highwater_client::{
     Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
 };
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{
     PLAN_KEY, Plan, UNFINISHED, expired_deletes_warning, progress, topics,
 };
@@ -213,7 +214,11 @@ async fn check_inputs(
     let existing = existing_topics(admin, &head.plan).await;
     let existing = existing.map_err(|error| explain(what, &error))?;
     let mut inputs = BTreeMap::new();
-    let with_rows = BTreeSet::from_iter(head.plan.row_inputs().map(|input| &input.topic));
+    let with_rows: BTreeSet<_> = head
+        .plan
+        .row_inputs()
+        .map(|input| &input.topic)
+        .collect_tree();
     let planned = head.plan.stages.iter().flat_map(|stage| &stage.inputs);
     for input in planned.filter(|input| input.moved_format.is_none()) {
         let name = &input.topic;

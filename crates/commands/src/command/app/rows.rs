@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use highwater_client::{Client, ConsumedRecord, Consumer, Error, Isolation, Offset, StartOffset};
+use highwater_proto::CollectTree as _;
 
 use super::skip::Skip;
 use crate::dead_record::Origin;
@@ -50,7 +51,7 @@ struct Partition<'a> {
 impl<'a> Rows<'a> {
     /// Reads each partition to its end: from its first dead row if all are its own, or else whole.
     pub(super) async fn read(client: &Client, dead: &[Row<'a>]) -> Result<Self, Error> {
-        let places: BTreeSet<&'a Place> = dead.iter().flat_map(|row| row.places).collect();
+        let places: BTreeSet<&'a Place> = dead.iter().flat_map(|row| row.places).collect_tree();
         let mut partitions = BTreeMap::new();
         for place in places {
             let (mut keys, mut own, mut end) = (BTreeSet::<&Key>::new(), BTreeMap::new(), u64::MAX);

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::Plan;
 use highwater_streams_plan::progress::Metadata;
 use highwater_streams_plan::state_log::{HOLDS_KEY, WATERMARK_KEY};
@@ -121,7 +122,12 @@ impl StageTime {
             let mut holds = self.holds.get(task)?.iter();
             holds.find_map(|(own, time)| (own == name).then_some(*time))
         };
-        let names = BTreeSet::from_iter(self.holds.values().flatten().map(|(name, _)| name));
+        let names: BTreeSet<_> = self
+            .holds
+            .values()
+            .flatten()
+            .map(|(name, _)| name)
+            .collect_tree();
         let lowest = |name: &String| {
             let times = self.stored.keys().map(|task| hold(task, name));
             Some((name.clone(), times.min()??))

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use highwater_client::{
     Admin, ApiError, Client, Error, Isolation, Reason, StartOffset, TopicDescription,
 };
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics};
 use serde::Deserialize;
 use serde_json::Value;
@@ -134,7 +135,7 @@ impl StoredApp {
             let (at, _) = stages.get(stage).filter(|(_, tasks)| partition < *tasks)?;
             Some(((*at, partition), TaskReport::deserialize(value).ok()?))
         };
-        let reports = BTreeMap::from_iter(self.records.iter().filter_map(report));
+        let reports: BTreeMap<_, _> = self.records.iter().filter_map(report).collect_tree();
         reports.into_values().collect()
     }
 

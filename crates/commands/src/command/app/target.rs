@@ -6,6 +6,7 @@ use highwater_client::{
     Admin, BatchBuilder, Compression, Error, NewRecord, Reason, TopicDescription,
 };
 use highwater_diagnosis::now_ms;
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{Plan, moved_format, pattern};
 
 use super::reach::{Overwrites, Reach};
@@ -74,7 +75,7 @@ impl Target {
         let kind = if let Some(format) = input.moved_format {
             Kind::Moved(format)
         } else if reach.overwrites == Overwrites::OwnKey || is_compacted(&topic) {
-            let mut places: BTreeSet<_> = places_of(&topic).collect();
+            let mut places: BTreeSet<_> = places_of(&topic).collect_tree();
             for rival in &reach.rivals {
                 places.extend(describe(admin, rival).await?.iter().flat_map(places_of));
             }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use highwater_client::{Admin, BrokerConfigValue, BrokerDescription, Silence, question};
-use highwater_proto::SortIndirect as _;
 use highwater_proto::task::join_all;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use highwater_terminal::{Table, near_names};
 use serde::Serialize;
 use serde_json::json;
@@ -75,7 +75,7 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
     };
     let set = Vec::from_iter(set.iter().map(|(key, value)| (&**key, &**value)));
     let unset = Vec::from_iter(unset.iter().map(String::as_str));
-    let by_key = BTreeMap::from_iter(set.iter().copied());
+    let by_key: BTreeMap<_, _> = set.iter().copied().collect_tree();
     if let Some((key, _)) = set.iter().find(|(key, value)| by_key[key] != *value) {
         return Err(Failure::misuse(WHAT, format!("{key} is given two values")));
     }
@@ -120,7 +120,7 @@ async fn get(selection: &Selection, context: &CommandContext) -> Result<(), Fail
     let brokers = context.overview(&admin, WHAT).await?.brokers;
     let asked = join_all(brokers.iter().map(|broker| ask(&admin, broker))).await;
     let mut values = answers::join(context, WHAT, &brokers, asked)?;
-    let known = BTreeSet::from_iter(values.iter().map(|it| it.key.as_str()));
+    let known: BTreeSet<_> = values.iter().map(|it| it.key.as_str()).collect_tree();
     let is_unknown = |name: &&String| !known.iter().any(|key| is_within(key, name));
     if let Some(name) = selection.keys.iter().find(is_unknown) {
         let remedy = match near_names(name, known).first() {
@@ -133,7 +133,11 @@ async fn get(selection: &Selection, context: &CommandContext) -> Result<(), Fail
         [] => selection.all || value.live || value.source != "default",
         names => names.iter().any(|name| is_within(&value.key, name)),
     };
-    let wanted = BTreeSet::from_iter(values.iter().filter(is_wanted).map(|it| it.key.clone()));
+    let wanted: BTreeSet<_> = values
+        .iter()
+        .filter(is_wanted)
+        .map(|it| it.key.clone())
+        .collect_tree();
     values.retain(|value| wanted.contains(&value.key));
     values.sort_indirect_by(|one, other| one.key.cmp(&other.key));
     context.answer(|| table(&values, brokers.len()), || &values)

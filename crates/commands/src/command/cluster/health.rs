@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_client::{ClusterHealth, HealthState};
 use highwater_diagnosis::view::cluster::Health;
+use highwater_proto::CollectTree as _;
 use highwater_terminal::Table;
 
 use super::survey;
@@ -16,7 +17,11 @@ use crate::failure::Failure;
 pub(crate) async fn run(waiting: &Waiting, context: &CommandContext) -> Result<(), Failure> {
     let ask = async || survey::health(context, "cannot ask for the cluster's health").await;
     let lack = |cluster: &ClusterHealth| {
-        let reasons = BTreeSet::from_iter(cluster.findings.iter().map(|it| it.reason.as_str()));
+        let reasons: BTreeSet<_> = cluster
+            .findings
+            .iter()
+            .map(|it| it.reason.as_str())
+            .collect_tree();
         (!reasons.is_empty()).then(|| Vec::from_iter(reasons).join(", "))
     };
     let cluster = waiting.until(context, ask, lack).await?;

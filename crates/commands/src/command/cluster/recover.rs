@@ -15,7 +15,7 @@ use highwater_client::election::Outlook;
 use highwater_client::{
     Admin, GROUPS_TOPIC, Moves, OfflinePartition, Reason, RemainingReplica, SilentBroker,
 };
-use highwater_proto::SortIndirect as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use highwater_terminal::{Table, counted};
 
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
@@ -159,7 +159,10 @@ async fn stuck_otherwise(
     topics: &[String],
     lost: &[OfflinePartition],
 ) -> Option<String> {
-    let lost: BTreeSet<_> = lost.iter().map(|it| (&*it.topic, it.partition)).collect();
+    let lost: BTreeSet<_> = lost
+        .iter()
+        .map(|it| (&*it.topic, it.partition))
+        .collect_tree();
     let stuck = stuck_partitions(admin, |place, election| {
         let is_meant = topics.is_empty() || topics.iter().any(|topic| **topic == *place.topic);
         // Brokers that do not reach each other list each other as lost.
@@ -271,7 +274,7 @@ async fn await_loss(
 /// Says which brokers the command waits for, and how to shorten the wait.
 fn waits(lost: &[OfflinePartition]) -> Vec<String> {
     let silent = lost.iter().flat_map(may_be_back);
-    let silent: BTreeMap<_, _> = silent.map(|silent| (silent.broker, silent)).collect();
+    let silent: BTreeMap<_, _> = silent.map(|silent| (silent.broker, silent)).collect_tree();
     let told = silent.values().map(|silent| {
         let (broker, left) = (silent.broker, silent.lost_in);
         let wait = format!(

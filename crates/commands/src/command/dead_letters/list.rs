@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use highwater_client::{Client, ConsumedRecord, Error, StartOffset};
-use highwater_proto::SortIndirect as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use highwater_terminal::Table;
 use serde::Serialize;
 
@@ -124,9 +124,13 @@ async fn read_kept(
         }
         keep_last(&mut last, options.count);
     }
-    let places: BTreeMap<Origin, usize> = last.iter().map(|it| it.from.clone()).zip(0..).collect();
+    let places: BTreeMap<Origin, usize> = last
+        .iter()
+        .map(|it| it.from.clone())
+        .zip(0..)
+        .collect_tree();
     let show = |origin: &Origin, record: ConsumedRecord| last[places[origin]].show(&record);
-    originals::read(client, places.keys().collect(), show).await?;
+    originals::read(client, places.keys().collect_tree(), show).await?;
     Ok(last)
 }
 

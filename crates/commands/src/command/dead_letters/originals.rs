@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_client::{
     Client, ConsumedRecord, DEAD_LETTER_PREFIX, Error, Isolation, Reason, StartOffset,
 };
+use highwater_proto::CollectTree as _;
 
 use super::letter::Letter;
 use crate::dead_record::{Origin, is_copy};
@@ -51,7 +52,7 @@ pub(crate) async fn compare_copies(
             };
         }
     };
-    read(client, places.keys().copied().collect(), note).await?;
+    read(client, places.keys().copied().collect_tree(), note).await?;
     Ok(results)
 }
 

@@ -10,6 +10,7 @@ use highwater_client::{
     Client, Compression, Error, Offset, Reason, Record, StartOffset, TopicPartition,
     TransactionalProducer,
 };
+use highwater_proto::CollectTree as _;
 use highwater_terminal::counted;
 use serde::Serialize;
 
@@ -101,7 +102,7 @@ async fn replay_topic(
         group,
         topic,
         progress: format!("{group}{PROGRESS_SUFFIX}"),
-        queues: queues.map(|it| (it.topic, it.partition)).collect(),
+        queues: queues.map(|it| (it.topic, it.partition)).collect_tree(),
         skips_orphans: options.skip_orphans,
         orphan: None,
         if_unverified: options.unverified,

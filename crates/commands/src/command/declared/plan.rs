@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::TopicId;
-use highwater_proto::SortIndirect as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 
 use super::file::{Declared, SourcePosition};
 use crate::retention_change::{Change, keeps_less};
@@ -36,7 +36,7 @@ impl Existing {
         let configs = self.configs.iter();
         configs
             .map(|(name, setting)| (name.clone(), setting.value.clone()))
-            .collect()
+            .collect_tree()
     }
 }
 
@@ -119,7 +119,10 @@ const MIN_IN_SYNC: &str = "min.insync.replicas";
 /// Compares declared and existing topics. `prune` deletes undeclared ones.
 pub(super) fn plan(declared: &[Declared], existing: &[Existing], prune: bool) -> Plan {
     let mut plan = Plan::default();
-    let by_name: BTreeMap<_, _> = existing.iter().map(|known| (&known.name, known)).collect();
+    let by_name: BTreeMap<_, _> = existing
+        .iter()
+        .map(|known| (&known.name, known))
+        .collect_tree();
     for topic in declared {
         match by_name.get(&topic.name) {
             None => plan.steps.push(create(topic)),
@@ -127,7 +130,10 @@ pub(super) fn plan(declared: &[Declared], existing: &[Existing], prune: bool) ->
         }
     }
     if prune {
-        let declared: BTreeSet<&str> = declared.iter().map(|topic| topic.name.as_str()).collect();
+        let declared: BTreeSet<&str> = declared
+            .iter()
+            .map(|topic| topic.name.as_str())
+            .collect_tree();
         let others = existing
             .iter()
             .filter(|known| !declared.contains(known.name.as_str()));

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{Admin, Error, TopicDescription};
 use highwater_controller::SCHEMAS_TOPIC_ID;
+use highwater_proto::CollectTree as _;
 
 use super::file::Declared;
 use super::plan::{Existing, Plan, Setting, plan};
@@ -37,7 +38,7 @@ pub(super) async fn find_plan(
         let what = format!("{what}: {}: topic \"{}\"", refusal.place, refusal.topic);
         failures.push(Failure::new(what, &refusal.why));
     }
-    let judged: BTreeSet<usize> = plan.judged_alone().collect();
+    let judged: BTreeSet<usize> = plan.judged_alone().collect_tree();
     let steps = plan.steps.iter_mut().enumerate();
     let steps: Vec<_> = steps.filter(|(index, _)| judged.contains(index)).collect();
     let refusals = bulk::ask(steps, "steps checked", |(_, step)| async move {
@@ -53,7 +54,10 @@ pub(super) async fn find_plan(
 
 /// The declared topics that there are, or all.
 async fn look(admin: &Admin, declared: &[Declared], all: bool) -> Result<Vec<Existing>, Error> {
-    let declared: BTreeSet<&str> = declared.iter().map(|topic| topic.name.as_str()).collect();
+    let declared: BTreeSet<&str> = declared
+        .iter()
+        .map(|topic| topic.name.as_str())
+        .collect_tree();
     let topics = admin.topics().await?;
     let topics = topics.into_iter().filter(|it| it.id != SCHEMAS_TOPIC_ID);
     let names = topics.map(|topic| topic.name);
@@ -80,7 +84,7 @@ impl From<TopicDescription> for Existing {
             records: topic.records(),
             may_hold_records: may_hold_records(&topic),
             strands_keys: strands_keys(&topic),
-            configs: configs.collect(),
+            configs: configs.collect_tree(),
             name: topic.name,
         }
     }

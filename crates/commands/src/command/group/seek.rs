@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use highwater_client::{Admin, Error, GroupKind, Isolation, Offset, OffsetCommit, TopicPartition};
+use highwater_proto::CollectTree as _;
 use highwater_streams_plan::progress;
 use highwater_terminal::{Table, counted};
 use jiff::Timestamp;
@@ -149,7 +150,7 @@ async fn set_offsets(
         .offsets
         .keys()
         .map(|place| &*place.topic)
-        .collect();
+        .collect_tree();
     let mut plan = plan(admin, what, options, (known, "committed offsets"), context).await?;
     let mut commits = Vec::new();
     for sought in &mut plan {
@@ -191,7 +192,10 @@ async fn reset_queues(
             states.insert((queue.topic, queue.partition), queue.state.ok().flatten());
         }
     }
-    let known = states.keys().map(|(topic, _)| topic.as_str()).collect();
+    let known = states
+        .keys()
+        .map(|(topic, _)| topic.as_str())
+        .collect_tree();
     let mut plan = plan(admin, what, options, (known, "queues"), context).await?;
     let (mut starts, mut dead) = (Vec::new(), 0);
     for sought in &mut plan {
@@ -257,7 +261,7 @@ async fn plan_by_offset(
     let topics: BTreeSet<&str> = if options.topics.is_empty() {
         known
     } else {
-        options.topics.iter().map(String::as_str).collect()
+        options.topics.iter().map(String::as_str).collect_tree()
     };
     let mut plan = Vec::new();
     for topic in topics {

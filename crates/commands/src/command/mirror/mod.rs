@@ -16,6 +16,7 @@ use highwater_mirror::{
     AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster, Mirror,
     Options, is_internal_topic,
 };
+use highwater_proto::CollectTree as _;
 use highwater_terminal::{Time, near_names, parse_at_least_one};
 
 use self::kafka::KafkaOptions;
@@ -372,7 +373,7 @@ impl CopyOptions {
             resume: self.resume,
             prefix: self.prefix.clone().unwrap_or_default(),
             replicas: self.replicas,
-            configs: self.configs.iter().cloned().collect(),
+            configs: self.configs.iter().cloned().collect_tree(),
             groups: if self.groups.is_empty() && !self.no_groups {
                 Groups::All
             } else {

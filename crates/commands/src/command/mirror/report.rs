@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use highwater_formats::Format;
 use highwater_mirror::{Event, Mirror, TopicStatus};
+use highwater_proto::CollectTree as _;
 use highwater_terminal::{Progress, Table, counted};
 use serde::Serialize;
 
@@ -118,7 +119,7 @@ fn progress(topics: &[TopicStatus]) -> String {
 fn lag_line(topics: &[TopicStatus]) -> String {
     let (records, lag) = totals(topics);
     let behind = topics.iter().map(|topic| topic.behind).max();
-    let groups: BTreeSet<_> = topics.iter().flat_map(|topic| &topic.groups).collect();
+    let groups: BTreeSet<_> = topics.iter().flat_map(|topic| &topic.groups).collect_tree();
     format!(
         "lag {}, {} s behind; copied {} and the offsets of {}",
         lag_text(lag),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_client::schemas::{Definition, Mode, Reference, Registered, Settings, Version};
-use highwater_proto::SortIndirect as _;
+use highwater_proto::{CollectTree as _, SortIndirect as _};
 use highwater_schema::limits::MAX_SCHEMA_BYTES;
 use highwater_schema::{InvalidSchema, Schema};
 use highwater_terminal::{Progress, counted};
@@ -281,7 +281,12 @@ impl<'a> Plan<'a> {
             ))
         }));
         let displaced = self.displaced.iter().map(|it| &it.old);
-        let going = BTreeSet::from_iter(self.deleted.iter().chain(displaced).map(|it| key(it)));
+        let going: BTreeSet<_> = self
+            .deleted
+            .iter()
+            .chain(displaced)
+            .map(|it| key(it))
+            .collect_tree();
         let stays = |it: &&Version| !it.is_deleted && !going.contains(&key(it));
         let deleted = self.deleted.iter().filter(|it| to.has(it));
         clashes.extend(deleted.filter_map(|it| {
@@ -309,7 +314,7 @@ impl<'a> Plan<'a> {
         changed
             .filter(|it| !it.is_empty())
             .filter_map(clash)
-            .collect()
+            .collect_tree()
     }
 
     fn gone(

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use clap::Args;
 use highwater_client::{FindingReason, Reason, TopicDescription};
 use highwater_diagnosis::view::topic::Topic;
+use highwater_proto::CollectTree as _;
 use highwater_terminal::{Summary, Table, human_bytes, section};
 
 use super::compaction;
@@ -48,7 +49,7 @@ fn note_queues(topic: &TopicDescription, context: &CommandContext) {
     let messages: BTreeSet<_> = (replicas.filter_map(|replica| replica.finding.as_ref()))
         .filter(|finding| finding.is(FindingReason::QueueHoldsRetention))
         .map(|finding| &finding.message)
-        .collect();
+        .collect_tree();
     for message in messages {
         context.note(message);
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use highwater_proto::CollectTree as _;
+
 use super::{Check, Reader};
 use crate::json::model::{ANY, Id, NOTHING, Properties, Rule};
 use crate::json::pattern::{Matcher, Pattern};
@@ -46,7 +48,7 @@ impl Check {
         writer: &Shape<'_>,
     ) -> bool {
         let written = writer.properties().flat_map(|written| written.named.keys());
-        let names: BTreeSet<_> = own.named.keys().chain(written).collect();
+        let names: BTreeSet<_> = own.named.keys().chain(written).collect_tree();
         self.budget.spend(names.len());
         let reads_named = self.all(names, |this, name| this.property(reader, own, name, writer));
         if !reads_named && self.is_quiet {

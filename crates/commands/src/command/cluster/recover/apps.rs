@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use highwater_client::{Admin, OfflinePartition};
+use highwater_proto::CollectTree as _;
 use highwater_proto::task::join_all;
 use highwater_streams_plan::topics;
 use tokio::time::timeout;
@@ -58,7 +59,7 @@ impl Apps {
         };
         self.has_hidden_topics = all.len() < cluster.topic_count as usize;
         let cut = lost.iter().filter(|it| !it.is_lossless);
-        let cut = BTreeSet::from_iter(cut.map(|it| it.topic.as_str()));
+        let cut: BTreeSet<_> = cut.map(|it| it.topic.as_str()).collect_tree();
         let is_plan = |name: &str| topics::parse_plan(name).is_some();
         let is_needed = |name: &&String| {
             let output = topics::parse_watermarks(name).map(|(_, output)| output);
@@ -85,7 +86,11 @@ impl Apps {
 
     /// A kept replica that is behind, or does not run, cannot name all groups of its coordinator.
     async fn find_unplaced(&self, admin: &Admin, lost: &[OfflinePartition]) -> BTreeSet<String> {
-        let known = BTreeSet::from_iter(lost.iter().flat_map(|it| &it.groups).map(String::as_str));
+        let known: BTreeSet<_> = lost
+            .iter()
+            .flat_map(|it| &it.groups)
+            .map(String::as_str)
+            .collect_tree();
         let asked = self
             .names()
             .filter(|app| !known.contains(app))
@@ -94,7 +99,7 @@ impl Apps {
                 let is_placed = answer.is_ok_and(|it| or_no_group(it).is_ok());
                 (!is_placed).then(|| app.to_owned())
             });
-        join_all(asked).await.into_iter().flatten().collect()
+        join_all(asked).await.into_iter().flatten().collect_tree()
     }
 
     fn names(&self) -> impl Iterator<Item = &str> {
@@ -143,7 +148,7 @@ impl Apps {
         let hit = lost.iter().map(|it| self.hit_by(it));
         let which = match hit.collect::<Option<Vec<_>>>() {
             Some(hit) => {
-                let hit = BTreeSet::from_iter(hit.into_iter().flatten());
+                let hit: BTreeSet<_> = hit.into_iter().flatten().collect_tree();
                 let names = Vec::from_iter(hit.into_iter().map(str::to_owned));
                 let named = format!("these streams apps: {}", some_of(&names, names.len(), ", "));
                 let hides = self.has_hidden_topics && lost.iter().any(|it| !it.is_lossless);
@@ -157,7 +162,7 @@ impl Apps {
             None => "any streams app that keeps its state, offsets or results there".to_owned(),
         };
         let gone = lost.iter().filter(|it| it.survivor.is_none());
-        let gone = BTreeSet::from_iter(gone.map(|it| &it.topic));
+        let gone: BTreeSet<_> = gone.map(|it| &it.topic).collect_tree();
         let planless = self.names().filter(|app| gone.contains(&topics::plan(app)));
         let plans = planless.map(|app| {
             format!(
