@@ -4,6 +4,7 @@
 //! over the connections that it is given, and [`task`] spawns the work that it is given.
 
 pub mod batch;
+mod checksum;
 mod collect_tree;
 pub mod description;
 pub mod election;
@@ -69,6 +70,7 @@ pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 /// merely held, such as a permit, must be bound in the body.
 pub use async_recursion::async_recursion as boxed;
 
+pub use checksum::crc32c;
 pub use collect_tree::{CollectTree, Tree};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
 pub use finding::FindingReason;

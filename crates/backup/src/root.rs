@@ -13,7 +13,7 @@ use highwater_consensus::GroupId;
 use highwater_controller::ClusterImage;
 use highwater_controller::backup::{KeptPoint, PointId};
 use highwater_proto::internal::v1 as wire;
-use highwater_proto::{SortIndirect as _, TopicIdPartition};
+use highwater_proto::{SortIndirect as _, TopicIdPartition, crc32c};
 use prost::Message;
 use uuid::Uuid;
 
@@ -170,7 +170,7 @@ impl Root {
             next_group_id: self.next_group.0,
         };
         let mut bytes = root.encode_to_vec();
-        bytes.extend(crc_fast::crc32_iscsi(&bytes).to_le_bytes());
+        bytes.extend(crc32c(&bytes).to_le_bytes());
         bytes.extend(MAGIC);
         objects.put(&layout::path_in(ROOTS, self.id), bytes.into())
     }
@@ -182,7 +182,7 @@ impl Root {
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let parts = (bytes.strip_suffix(&MAGIC)).and_then(|rest| rest.split_last_chunk());
         let (message, crc) = parts.ok_or("it is no root")?;
-        if crc_fast::crc32_iscsi(message) != u32::from_le_bytes(*crc) {
+        if crc32c(message) != u32::from_le_bytes(*crc) {
             return Err("it does not match its CRC".to_owned());
         }
         let root = wire::PointRoot::decode(message).map_err(|error| error.to_string())?;
@@ -213,7 +213,7 @@ pub(crate) fn write_part(
     path: String,
     bytes: Bytes,
 ) -> Result<wire::PointPart, Error> {
-    let (size, crc) = (bytes.len() as u64, crc_fast::crc32_iscsi(&bytes));
+    let (size, crc) = (bytes.len() as u64, crc32c(&bytes));
     objects.put(&path, bytes)?;
     Ok(wire::PointPart {
         path,
@@ -224,7 +224,7 @@ pub(crate) fn write_part(
 
 fn read_part(objects: &dyn Objects, part: &wire::PointPart) -> Result<Bytes, Error> {
     read(objects, &part.path, Some(0..part.bytes), |bytes| {
-        let is_whole = crc_fast::crc32_iscsi(&bytes) == part.crc;
+        let is_whole = crc32c(&bytes) == part.crc;
         (is_whole.then_some(bytes)).ok_or_else(|| "it does not match its CRC".to_owned())
     })
 }

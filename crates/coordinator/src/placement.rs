@@ -1,12 +1,12 @@
 //! Which coordinator has a group or a transactional id.
 
-use highwater_proto::PartitionIndex;
+use highwater_proto::{PartitionIndex, crc32c};
 
 /// Which of `count` coordinators owns the group. The result never changes, because `count` is
 /// fixed.
 pub fn coordinator_of(group: &str, count: usize) -> PartitionIndex {
     let count = u32::try_from(count).unwrap_or(u32::MAX).max(1);
-    PartitionIndex(crc_fast::crc32_iscsi(group.as_bytes()) % count)
+    PartitionIndex(crc32c(group.as_bytes()) % count)
 }
 
 #[cfg(test)]

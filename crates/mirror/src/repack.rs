@@ -267,7 +267,7 @@ mod tests {
     #[test]
     fn small_batches_are_merged_up_to_the_limit_and_keep_their_codec() {
         let noise =
-            (0..800_u32).flat_map(|n| crc_fast::crc32_iscsi(&n.to_le_bytes()).to_le_bytes());
+            (0..800_u32).flat_map(|n| highwater_proto::crc32c(&n.to_le_bytes()).to_le_bytes());
         let noise: Vec<u8> = noise.collect();
         let records: Vec<_> = noise.chunks(100).map(of_value).collect();
         let limits = Limits {

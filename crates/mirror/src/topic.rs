@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use highwater_proto::crc32c;
+
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
 use crate::configs::{
@@ -140,7 +142,7 @@ pub(crate) fn checkpoint_topic(target: &str) -> String {
     if name.len() <= MAX_NAME_CHARS {
         return name;
     }
-    let suffix = format!("-{:08x}", crc_fast::crc32_iscsi(target.as_bytes()));
+    let suffix = format!("-{:08x}", crc32c(target.as_bytes()));
     let stem: String = name.chars().take(MAX_NAME_CHARS - suffix.len()).collect();
     stem + &suffix
 }

@@ -257,7 +257,7 @@ pub fn empty(base_offset: Offset, offset_count: u32, leader_epoch: i32) -> Bytes
 
 /// The checksum that belongs into a batch of at least [`HEADER_BYTES`].
 pub(super) fn checksum(batch: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(&batch[CHECKSUMMED_FROM..])
+    crate::crc32c(&batch[CHECKSUMMED_FROM..])
 }
 
 fn parse_base_offset(header: &[u8; HEADER_BYTES], offset_count: u32) -> Result<Offset, Error> {

@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use highwater_consensus::{GroupId, PeerMessage, TERM_LIMIT, entry_from_peer, kind_of_entry};
 use highwater_proto::batch::BatchHeader;
+use highwater_proto::crc32c;
 use highwater_proto::internal::v1;
 use highwater_storage::FrameKind;
 use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
@@ -217,7 +218,7 @@ fn encode_entry(entry: Entry) -> Option<v1::LogEntry> {
         .into(),
         checksum: match kind {
             FrameKind::Batch => 0,
-            _ => crc_fast::crc32_iscsi(&entry.data),
+            _ => crc32c(&entry.data),
         },
         data: entry.data,
     })
@@ -239,7 +240,7 @@ fn decode_entry(index: u64, entry: v1::LogEntry, limits: &Limits) -> Result<Entr
     let is_whole = match kind {
         FrameKind::Batch => is_whole_batch(&entry.data),
         FrameKind::NoOp => entry.data.is_empty() && entry.checksum == 0,
-        _ => crc_fast::crc32_iscsi(&entry.data) == entry.checksum,
+        _ => crc32c(&entry.data) == entry.checksum,
     };
     if !is_whole {
         return Err(Refused::Damaged);
@@ -258,7 +259,7 @@ fn encode_snapshot(mut snapshot: Snapshot) -> v1::RaftSnapshot {
         outgoing_voter_ids: members.voters_outgoing,
         next_learner_ids: members.learners_next,
         leaves_by_itself: members.auto_leave,
-        checksum: crc_fast::crc32_iscsi(&snapshot.data),
+        checksum: crc32c(&snapshot.data),
         data: snapshot.data,
         total_bytes: 0,
         position: 0,
@@ -277,7 +278,7 @@ fn decode_snapshot(snapshot: v1::RaftSnapshot, limits: &Limits) -> Result<Snapsh
     if is_long || snapshot.data.len() > limits.snapshot_bytes {
         return Err(Refused::Snapshot);
     }
-    if crc_fast::crc32_iscsi(&snapshot.data) != snapshot.checksum {
+    if crc32c(&snapshot.data) != snapshot.checksum {
         return Err(Refused::Damaged);
     }
     let mut decoded = Snapshot {
@@ -302,8 +303,7 @@ fn decode_snapshot(snapshot: v1::RaftSnapshot, limits: &Limits) -> Result<Snapsh
 fn is_whole_batch(data: &Bytes) -> bool {
     BatchHeader::parse(data).is_ok_and(|header| {
         let covered = data.get(BATCH_CHECKSUM_COVERS_FROM..).unwrap_or_default();
-        u64::from(header.batch_bytes) == data.len() as u64
-            && crc_fast::crc32_iscsi(covered) == header.crc
+        u64::from(header.batch_bytes) == data.len() as u64 && crc32c(covered) == header.crc
     })
 }
 

@@ -153,7 +153,7 @@ mod tests {
         // Sarama and kafkajs send sequence 0.
         let mut sent = plain.to_vec();
         sent[53..57].fill(0);
-        let checksum = crc_fast::crc32_iscsi(&sent[21..]);
+        let checksum = highwater_proto::crc32c(&sent[21..]);
         sent[17..21].copy_from_slice(&checksum.to_be_bytes());
         let log = Bytes::from(sent.repeat(3));
         let (batches, _) = committed_batches(log.slice(..log.len() - 1), vec![]).unwrap();

@@ -13,6 +13,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use highwater_proto::crc32c;
 use highwater_proto::internal::v1 as wire;
 use prost::Message;
 
@@ -102,7 +103,7 @@ impl Footer {
 
     /// Also returns the path that it gives its object.
     fn parse(bytes: &[u8], crc: u32) -> Result<(String, Self), String> {
-        if crc_fast::crc32_iscsi(bytes) != crc {
+        if crc32c(bytes) != crc {
             return Err("its footer does not match its CRC".to_owned());
         }
         let wire = wire::RemoteFooter::decode(bytes).map_err(|error| error.to_string())?;
@@ -147,7 +148,7 @@ impl Footer {
         };
         let footer = footer.encode_to_vec();
         object.footer_bytes = u32::try_from(footer.len()).expect("it is smaller than the state");
-        object.footer_crc = crc_fast::crc32_iscsi(&footer);
+        object.footer_crc = crc32c(&footer);
         let numbers = [object.footer_bytes, object.footer_crc].map(u32::to_le_bytes);
         for part in [&footer[..], numbers.as_flattened(), &MAGIC] {
             frames.extend_from_slice(part);
