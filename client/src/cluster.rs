@@ -214,7 +214,6 @@ impl Cluster {
         }
         Ok(endpoint
             .connect_timeout(self.settings.connect_timeout)
-            .tcp_nodelay(true)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_frame_size(FRAME_BYTES)

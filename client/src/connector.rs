@@ -1,7 +1,6 @@
 //! How connections are made: over TCP, or by a custom connector.
 
 use highwater_proto::rpc::Connector;
-use hyper_util::client::legacy::connect::HttpConnector;
 use tonic::transport::Endpoint;
 
 /// The connector for `endpoint`: the custom one if the user has supplied one, and otherwise TCP.
@@ -11,10 +10,5 @@ pub(crate) fn connector_for(endpoint: &Endpoint, custom: Option<&Connector>) -> 
     }
     // This is the transport's default connector. Supplying it here puts name resolution, connecting
     // and the TLS handshake under one timeout.
-    let mut tcp = HttpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(endpoint.get_tcp_nodelay());
-    // If a name resolves to several addresses, they share the timeout.
-    tcp.set_connect_timeout(endpoint.get_connect_timeout());
-    Connector::new(tcp)
+    Connector::tcp(endpoint.get_connect_timeout())
 }

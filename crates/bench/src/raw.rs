@@ -12,6 +12,7 @@ use bytes::Bytes;
 use highwater_client::{ApiError, Client};
 use highwater_proto::CollectTree as _;
 use highwater_proto::batch::{BatchBuilder, NewRecord};
+use highwater_proto::rpc::Connector;
 use highwater_proto::v1;
 use highwater_proto::v1::produce_service_client::ProduceServiceClient;
 use tokio::sync::mpsc;
@@ -111,12 +112,11 @@ async fn leaders(client: &Client, topic: &str) -> Result<BTreeMap<String, Vec<u3
 
 async fn connect(address: &str) -> Result<Channel, Error> {
     let connected = async {
-        Endpoint::from_shared(format!("http://{address}"))?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
-            .connect()
+            .initial_connection_window_size(WINDOW_BYTES);
+        Connector::tcp(Some(CONNECT_TIMEOUT))
+            .connect(&endpoint)
             .await
     };
     connected

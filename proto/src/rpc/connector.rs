@@ -1,8 +1,10 @@
 //! Makes channels over any kind of connection.
 
 use std::fmt;
+use std::time::Duration;
 
 use hyper::rt::{Read, Write};
+use hyper_util::client::legacy::connect::HttpConnector;
 use tonic::codegen::StdError;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::util::BoxCloneSyncService;
@@ -35,6 +37,17 @@ impl Connector {
             Err(error) => Err(StdError::from(error)),
         });
         Self(BoxCloneSyncService::new(service))
+    }
+
+    /// Connects over TCP, without Nagle's delay. If a name resolves to several addresses, they
+    /// share the `timeout`.
+    #[must_use]
+    pub fn tcp(timeout: Option<Duration>) -> Self {
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(timeout);
+        Self::new(tcp)
     }
 
     /// Connects to `endpoint` now, and again whenever the connection is lost.

@@ -6,7 +6,6 @@ use highwater_net::Owners;
 use highwater_proto::BrokerId;
 use highwater_proto::rpc::Connector;
 use http::Uri;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use tonic::transport::{Channel, Endpoint, Error};
 
@@ -81,10 +80,7 @@ fn to_owner(owners: Owners) -> Connector {
 }
 
 fn plain_tcp() -> Connector {
-    let mut tcp = HttpConnector::new();
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    Connector::new(tcp)
+    Connector::tcp(Some(CONNECT_TIMEOUT))
 }
 
 fn endpoint(address: &Address) -> Option<Endpoint> {
