@@ -12,6 +12,7 @@ use toml::{Spanned, Table, Value};
 
 use super::check::{Allowed, Check};
 use super::error::{Error, Problem, Source};
+use super::from_table::config_of;
 use super::keys::{self, Key, VARIABLE_PREFIX};
 use super::setting::Kind;
 use super::{Config, Effective};
@@ -319,10 +320,7 @@ impl Loading {
             .iter()
             .filter_map(|problem| Some(problem.key()?.to_owned()))
             .collect_tree();
-        let config: Config = self
-            .table
-            .try_into()
-            .expect("values of declared kinds make a configuration");
+        let config = config_of(self.table).expect("values of declared kinds make a configuration");
         let mut check = Check::without(refused);
         config.check(&mut check);
         let wrong = check.into_problems().into_iter().map(|problem| {

@@ -18,6 +18,7 @@ mod compaction;
 mod effective;
 mod error;
 mod exposure;
+mod from_table;
 mod groups;
 mod keys;
 mod layers;
