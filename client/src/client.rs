@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::Stream;
+use highwater_proto::boxed;
 use highwater_proto::rpc::Connector;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::BroadcastStream;
@@ -192,6 +193,7 @@ impl ClientBuilder {
     /// # Errors
     /// [`Error::Connect`] when none of the addresses can be reached; [`Error::Config`] when
     /// certificates cannot be used.
+    #[boxed]
     pub async fn connect(self, addresses: &str) -> Result<Client, Error> {
         if let Some(tls) = &self.settings.tls {
             tls.check()?;

@@ -59,6 +59,9 @@ impl Newer {
 
 impl ApiError {
     /// An error without metadata.
+    // Not inlined, because hundreds of places make an error, and each would get a copy.
+    #[cold]
+    #[inline(never)]
     #[must_use]
     pub fn new(reason: Reason, message: impl Into<String>) -> Self {
         Self {
@@ -73,7 +76,12 @@ impl ApiError {
 
     /// Adds a fact for programs. Keys are of the form `[a-z_]`.
     #[must_use]
-    pub fn with(mut self, key: &str, value: impl fmt::Display) -> Self {
+    pub fn with(self, key: &str, value: impl fmt::Display) -> Self {
+        self.with_dyn(key, &value)
+    }
+
+    #[inline(never)]
+    fn with_dyn(mut self, key: &str, value: &dyn fmt::Display) -> Self {
         self.metadata.insert(key.to_owned(), value.to_string());
         self
     }

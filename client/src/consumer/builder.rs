@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use futures::task::AtomicWaker;
+use highwater_proto::boxed;
 use tokio::sync::Notify;
 
 use super::assigned::AssignedPartitions;
@@ -208,6 +209,7 @@ impl ConsumerBuilder {
     ///
     /// # Errors
     /// [`Error::Config`] names a setting that is out of range; `UNKNOWN_TOPIC_OR_PARTITION`.
+    #[boxed]
     pub async fn build(mut self) -> Result<Consumer, Error> {
         for (name, bytes) in [
             ("buffer_bytes", self.rules.buffer_bytes),

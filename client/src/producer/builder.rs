@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_proto::batch::Compression;
 use highwater_proto::task::spawn_on;
 use highwater_proto::wire::Wire;
-use highwater_proto::{REMEMBERED_BATCHES, v1};
+use highwater_proto::{REMEMBERED_BATCHES, boxed, v1};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::core::{Core, Rules};
@@ -204,6 +204,7 @@ impl ProducerBuilder {
             .await
     }
 
+    #[boxed]
     pub(crate) async fn build_for(
         self,
         owner: TransactionOwner,

@@ -278,15 +278,18 @@ impl CommandContext {
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> J,
     ) -> Result<(), Failure> {
-        let output = match self.format {
-            Format::Text | Format::Csv | Format::Tsv => text(),
-            Format::Json => {
-                let mut output = serde_json::to_string_pretty(&json())
-                    .map_err(|error| Failure::new("cannot print the answer as JSON", error))?;
-                output.push('\n');
-                output
-            }
-        };
+        match self.format {
+            Format::Text | Format::Csv | Format::Tsv => self.output(text()),
+            Format::Json => self.output_json(serde_json::to_string_pretty(&json())),
+        }
+    }
+
+    fn output_json(&self, json: serde_json::Result<String>) -> Result<(), Failure> {
+        let json = json.map_err(|error| Failure::new("cannot print the answer as JSON", error))?;
+        self.output(json + "\n")
+    }
+
+    fn output(&self, output: String) -> Result<(), Failure> {
         let Some(embedded) = &self.embedded else {
             return print(&output);
         };
