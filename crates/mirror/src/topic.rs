@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use highwater_proto::crc32c;
+use highwater_proto::{boxed, crc32c};
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
@@ -178,6 +178,7 @@ async fn origins_of(context: &Context<'_>, source: &Topic) -> Result<Option<Topi
 }
 
 /// Refuses an unsuitable topic before anything about it is changed.
+#[boxed(?Send)]
 pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<Standing> {
     let name = &format!("{}{}", context.options.prefix, source.name);
     let cluster = context.target;

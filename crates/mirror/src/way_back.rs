@@ -4,6 +4,7 @@
 //! those are copied. The earlier ones translate the offsets of groups that have not come that far.
 
 use highwater_proto::batch::BatchHeader;
+use highwater_proto::boxed;
 
 use crate::checkpoint::Checkpoint;
 use crate::checkpoint_log::CheckpointLog;
@@ -30,6 +31,7 @@ impl Round {
     ///
     /// # Errors
     /// The copy in the other direction may still run.
+    #[boxed(?Send)]
     pub(crate) async fn find(
         context: &Context<'_>,
         origins: Option<&Topic>,

@@ -11,6 +11,7 @@ use highwater_config::RemoteConfig;
 use highwater_net::metrics;
 use highwater_partition::LostObject;
 use highwater_partition::remote::{Footer, Object};
+use highwater_proto::boxed;
 use highwater_proto::task::spawn_blocking;
 use highwater_storage::mutex::lock;
 use object_store::ObjectStoreExt as _;
@@ -145,6 +146,7 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Unavailable`].
+    #[boxed]
     pub async fn write_identity(&self, identity: Uuid, cluster: Uuid) -> Result<(), Error> {
         let text =
             format!("Highwater cluster {cluster} knows its bucket by this object. Keep it.\n");

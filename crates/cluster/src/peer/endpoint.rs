@@ -48,7 +48,7 @@ impl Way {
                 endpoint.connect_timeout(ACCEPT_TIMEOUT),
                 to_owner(owners.clone()),
             ),
-            (None, None) => (endpoint, plain_tcp()),
+            (None, None) => (endpoint, Connector::tcp(Some(CONNECT_TIMEOUT))),
         };
         Some(Self {
             endpoint,
@@ -77,10 +77,6 @@ fn to_owner(owners: Owners) -> Connector {
             stream.await.map(TokioIo::new)
         }
     }))
-}
-
-fn plain_tcp() -> Connector {
-    Connector::tcp(Some(CONNECT_TIMEOUT))
 }
 
 fn endpoint(address: &Address) -> Option<Endpoint> {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use highwater_kafka::ClientRequest;
 use highwater_kafka::messages::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
-use highwater_proto::CollectTree as _;
+use highwater_proto::{CollectTree as _, boxed};
 
 use super::KafkaConfig;
 use super::connection::Connection;
@@ -45,6 +45,7 @@ impl Brokers {
     }
 
     /// Asks about some topics, or all, and remembers brokers and leaders. Creates no topics.
+    #[boxed(?Send)]
     pub(super) async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse> {
         let named = |name: &&str| MetadataRequestTopic {
             name: Some((*name).into()),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use highwater_kafka::messages::{ApiVersion, ApiVersionsRequest};
 use highwater_kafka::{ApiKey, ClientRequest, RequestHeader, frame_size};
+use highwater_proto::boxed;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -41,6 +42,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    #[boxed(?Send)]
     pub(super) async fn open(address: &str, tls: Option<&KafkaTls>) -> Result<Self> {
         let opened = timeout(CONNECT_TIMEOUT, Self::handshake(address, tls)).await;
         opened.map_err(|_| silence(address, CONNECT_TIMEOUT).remedy(CHECK_ADDRESS))?
