@@ -1,12 +1,12 @@
 //! The gRPC server for clients, with health checks and reflection.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use highwater_config::Http2Config;
 use highwater_net::login::Authenticator;
-use highwater_net::schema::client_files;
+use highwater_net::schema::{client_descriptor_set, client_service_names};
 use highwater_net::{Authentication, GateLayer, Listener, Methods, serve_grpc};
 use tokio_util::sync::CancellationToken;
 use tonic_health::ServingStatus;
@@ -18,6 +18,7 @@ use tracing::warn;
 /// The largest HTTP/2 frame taken from a client, in bytes. The default of 16 KiB costs a read and a
 /// wake-up for each.
 const FRAME_BYTES: u32 = 256 << 10;
+const VALID_DESCRIPTORS: &str = "the compiled protos are a descriptor set";
 
 /// The future serves gRPC's clients until `stop`, then answers what they have sent. The reporter
 /// says "serving" to health checks until it is told otherwise.
@@ -30,21 +31,9 @@ pub fn serve(
     stop: &CancellationToken,
 ) -> (HealthReporter, BoxFuture<'static, ()>) {
     let (reporter, health) = tonic_health::server::health_reporter();
-    let reflection = || {
-        let file = client_files().cloned().collect();
-        tonic_reflection::server::Builder::configure()
-            .register_file_descriptor_set(prost_types::FileDescriptorSet { file })
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
-    };
-    let v1 = reflection()
-        .build_v1()
-        .expect("the compiled protos are a descriptor set");
-    let v1alpha = reflection()
-        .build_v1alpha()
-        .expect("the compiled protos are a descriptor set");
-    methods.service(health);
-    methods.service(v1);
-    methods.service(v1alpha);
+    methods.service(move || health);
+    methods.service(|| reflection().build_v1().expect(VALID_DESCRIPTORS));
+    methods.service(|| reflection().build_v1alpha().expect(VALID_DESCRIPTORS));
     let millis = |value: u32| Some(Duration::from_millis(u64::from(value)));
     // HTTP/2 itself refuses larger headers without saying why; the gate says why at the configured
     // limit.
@@ -71,13 +60,18 @@ pub fn serve(
     (reporter, serving)
 }
 
+/// Describes the services for clients and the health service.
+fn reflection() -> tonic_reflection::server::Builder<'static> {
+    static DESCRIPTORS: LazyLock<Vec<u8>> = LazyLock::new(client_descriptor_set);
+    tonic_reflection::server::Builder::configure()
+        .register_encoded_file_descriptor_set(&DESCRIPTORS)
+        .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+}
+
 /// Gives this answer to health checks of the broker as a whole, and of each service by its name.
 pub async fn report_health(reporter: &HealthReporter, status: ServingStatus) {
     reporter.set_service_status("", status).await;
-    for file in client_files() {
-        for service in &file.service {
-            let name = format!("{}.{}", file.package(), service.name());
-            reporter.set_service_status(name, status).await;
-        }
+    for name in client_service_names() {
+        reporter.set_service_status(name, status).await;
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -129,14 +129,16 @@ impl Methods {
         self.insert(method.path, Arc::new(route));
     }
 
-    /// Adds a server that tonic has generated, such as that of health checks.
-    pub fn service<S>(&mut self, service: S)
+    /// Adds a server that tonic has generated, such as that of health checks. `build` runs at the
+    /// first call, so a server that nobody calls costs no time at the start and no memory.
+    pub fn service<S>(&mut self, build: impl FnOnce() -> S + Send + 'static)
     where
         S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
         S: NamedService + Clone + Send + Sync + 'static,
         S::Future: Send,
     {
-        let route = move |request| -> Answer { Box::pin(service.clone().oneshot(request)) };
+        let service = LazyLock::new(build);
+        let route = move |request| -> Answer { Box::pin(S::clone(&service).oneshot(request)) };
         self.insert(S::NAME, Arc::new(route));
     }
 

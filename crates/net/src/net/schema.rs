@@ -9,9 +9,10 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-use prost::Message as _;
+use bytes::Bytes;
+use prost::Message;
 use prost_types::field_descriptor_proto::Type;
-use prost_types::{DescriptorProto, FileDescriptorProto, FileDescriptorSet};
+use prost_types::{DescriptorProto, ServiceDescriptorProto};
 
 /// One method of the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,19 +46,69 @@ enum Field {
     Bytes,
 }
 
-/// The compiled protos. Decoding them is a noticeable part of a start.
-static FILES: LazyLock<Vec<FileDescriptorProto>> = LazyLock::new(|| {
-    let decoded = FileDescriptorSet::decode(highwater_proto::FILE_DESCRIPTOR_SET);
-    decoded
-        .expect("the compiled protos are a descriptor set")
-        .file
+/// A `FileDescriptorSet` whose files stay encoded.
+#[derive(Message)]
+struct EncodedFiles {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    files: Vec<Bytes>,
+}
+
+/// The fields of a `FileDescriptorProto` that a broker reads. Decoding skips the others, of which
+/// the comments and their positions would slow down every start.
+#[derive(Message)]
+struct Declarations {
+    #[prost(string, tag = "2")]
+    package: String,
+    #[prost(message, repeated, tag = "4")]
+    messages: Vec<DescriptorProto>,
+    #[prost(message, repeated, tag = "6")]
+    services: Vec<ServiceDescriptorProto>,
+}
+
+/// One compiled `.proto` file.
+struct File {
+    encoded: Bytes,
+    declarations: Declarations,
+}
+
+static FILES: LazyLock<Vec<File>> = LazyLock::new(|| {
+    // From a slice, as for the files, so that the decoders are compiled for one kind of buffer.
+    let set = EncodedFiles::decode(highwater_proto::FILE_DESCRIPTOR_SET)
+        .expect("the compiled protos are a descriptor set");
+    let mut files = Vec::new();
+    for encoded in set.files {
+        let declarations =
+            Declarations::decode(&encoded[..]).expect("a descriptor set holds descriptors");
+        files.push(File {
+            encoded,
+            declarations,
+        });
+    }
+    files
 });
 
 /// The files of the API for clients, without the services between brokers.
-pub fn client_files() -> impl Iterator<Item = &'static FileDescriptorProto> {
+fn client_files() -> impl Iterator<Item = &'static File> {
     FILES
         .iter()
-        .filter(|file| !file.package().starts_with("highwater.internal."))
+        .filter(|file| !file.declarations.package.starts_with("highwater.internal."))
+}
+
+/// The files of the API for clients as an encoded `FileDescriptorSet`, with their comments.
+pub fn client_descriptor_set() -> Vec<u8> {
+    let files = client_files().map(|file| file.encoded.clone()).collect();
+    EncodedFiles { files }.encode_to_vec()
+}
+
+/// The full names of the services for clients, such as `highwater.v1.FetchService`.
+pub fn client_service_names() -> Vec<String> {
+    let mut names = Vec::new();
+    for File { declarations, .. } in client_files() {
+        for service in &declarations.services {
+            names.push(format!("{}.{}", declarations.package, service.name()));
+        }
+    }
+    names
 }
 
 /// Why an encoded message is refused before it is decoded.
@@ -76,11 +127,11 @@ impl Schema {
         Self::new(&client_files().collect::<Vec<_>>())
     }
 
-    fn new(files: &[&FileDescriptorProto]) -> Self {
+    fn new(files: &[&File]) -> Self {
         let mut types = Vec::new();
-        for file in files {
-            for message in &file.message_type {
-                collect(&format!(".{}", file.package()), message, &mut types);
+        for File { declarations, .. } in files {
+            for message in &declarations.messages {
+                collect(&format!(".{}", declarations.package), message, &mut types);
             }
         }
         let ids: HashMap<&str, MessageId> = types
@@ -94,10 +145,11 @@ impl Schema {
             .collect();
         let mut methods = HashMap::new();
         let mut method_names = Vec::new();
-        for file in files {
-            for service in &file.service {
+        for File { declarations, .. } in files {
+            let package = &declarations.package;
+            for service in &declarations.services {
                 for method in &service.method {
-                    let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
+                    let path = format!("/{package}.{}/{}", service.name(), method.name());
                     let types = ids
                         .get(method.input_type())
                         .zip(ids.get(method.output_type()));
@@ -336,11 +388,20 @@ impl Scanner {
 mod tests {
     use highwater_proto::v1;
     use proptest::prelude::*;
+    use prost_types::FileDescriptorSet;
 
     use super::*;
 
     fn schema() -> Schema {
         Schema::complete()
+    }
+
+    #[test]
+    fn the_descriptor_set_for_clients_has_their_files_whole_and_no_others() {
+        let decode = |bytes: &[u8]| FileDescriptorSet::decode(bytes).unwrap().file;
+        let mut expected = decode(highwater_proto::FILE_DESCRIPTOR_SET);
+        expected.retain(|file| !file.package().contains(".internal."));
+        assert_eq!(decode(&client_descriptor_set()), expected);
     }
 
     fn count(path: &str, bytes: &[u8], piece: usize) -> Result<u64, Malformed> {
