@@ -7,10 +7,16 @@ use std::time::{Duration, Instant};
 /// Only a test that hangs waits this long, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_mins(2);
 
-/// The pause between two looks. It is short at first, so that a passing state is seen, and longer
-/// when things are slow: brokers need the processor meanwhile.
-fn pause(began: Instant) -> Duration {
-    (began.elapsed() / 20).clamp(Duration::from_millis(10), Duration::from_millis(150))
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(250);
+
+/// The pause after a look. It is short at first, so that a passing state is seen, and grows with
+/// the wait. It is also longer after a slow look, such as one that runs a command or connects to
+/// each broker: such looks would otherwise take the processor from the brokers that they wait for.
+fn pause(wait_began: Instant, look_began: Instant) -> Duration {
+    let for_wait = wait_began.elapsed() / 10;
+    let for_look = look_began.elapsed() * 3;
+    for_wait.max(for_look).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
 }
 
 /// The output of a future that must end.
@@ -44,10 +50,11 @@ pub fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> impl Future<Ou
 async fn poll<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
+        let look_began = Instant::now();
         if let Some(found) = look().await {
             return found;
         }
-        tokio::time::sleep(pause(began)).await;
+        tokio::time::sleep(pause(began, look_began)).await;
     }
 }
 
@@ -56,11 +63,12 @@ async fn poll<T>(mut look: impl AsyncFnMut() -> Option<T>) -> T {
 pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
+        let look_began = Instant::now();
         if let Some(found) = look() {
             return found;
         }
         assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
-        std::thread::sleep(pause(began));
+        std::thread::sleep(pause(began, look_began));
     }
 }
 

@@ -19,9 +19,12 @@ const THOROUGH_ROUNDS: u32 = 4;
 pub(crate) const BROKERS: u32 = 3;
 
 /// A broker's program of this build, with so little room that segments and journals roll all the
-/// time.
+/// time. Retention is checked less often than with one broker: few tests of a cluster wait for it,
+/// and each check wakes every broker.
 pub(crate) fn setup() -> Setup {
-    Setup::new(env!("CARGO_BIN_EXE_broker-under-test")).tiny()
+    Setup::new(env!("CARGO_BIN_EXE_broker-under-test"))
+        .tiny()
+        .set("upkeep.retention_check_ms", 250)
 }
 
 /// How often a test repeats its fault. `quick` applies unless the environment asks for more.

@@ -5,10 +5,9 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Instant;
 
-use highwater_kit::PATIENCE;
 use highwater_kit::process::{Broker, Setup};
+use highwater_kit::wait_until;
 use highwater_proto::{Offset, v1};
 use highwater_tests::checker::Circumstances;
 use highwater_tests::checker::FinalLog;
@@ -353,11 +352,11 @@ fn assert_refused(scene: &Scene, place: Place, data_dir: &str) {
     let is_advised = |finding: &v1::HealthFinding| {
         finding.reason == "LOG_DAMAGED" && finding.message.contains(&command)
     };
-    let deadline = Instant::now() + PATIENCE;
-    while !findings(scene).iter().any(is_advised) {
-        assert!(Instant::now() < deadline, "{:?}", findings(scene));
-        std::thread::yield_now();
-    }
+    wait_until("the advice to repair", || {
+        let found = findings(scene);
+        println!("{found:?}");
+        found.iter().any(is_advised)
+    });
 }
 
 #[test]
