@@ -4,15 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use highwater_client::{Client, Error, Job, Moves};
-use highwater_kit::{in_time, until, wait_until};
+use highwater_kit::{in_time, quick_or_thorough, until, wait_until};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::cluster::scene::Scene;
 use crate::queues::stage::{DELIVERY_LIMIT, LOCK, Stage, TOPIC, expect};
-
-/// The records that are produced before each fault.
-const ROUND: usize = 300;
 
 /// Partitions and offsets.
 type Places = BTreeSet<(u32, u64)>;
@@ -74,9 +71,10 @@ impl Work {
 
     /// Produces records, and returns when the worker is among them.
     fn begin_round(&mut self, scene: &Scene) {
-        scene.runtime.block_on(self.stage.fill(ROUND));
+        let records = quick_or_thorough(80, 300);
+        scene.runtime.block_on(self.stage.fill(records));
         self.await_deliveries(self.produced + 10);
-        self.produced += ROUND;
+        self.produced += records;
     }
 
     fn await_deliveries(&self, count: usize) {

@@ -13,7 +13,8 @@ use std::process::Command;
 
 use highwater_client::{Client, Offset, Record, StartOffset};
 use highwater_kit::cluster::Cluster;
-use highwater_kit::wait_for;
+use highwater_kit::process::Setup;
+use highwater_kit::{quick_or_thorough, wait_for};
 use rustix::process::Signal;
 
 use crate::cluster::group_processes::{Member, addresses};
@@ -63,9 +64,12 @@ impl Workers {
     fn restart(&mut self, number: u32) {
         self.assert_running();
         self.processes.remove(&number);
+        // Slow workers spare the brokers most of the transactions between the faults.
+        let work_ms = quick_or_thorough("100", "20");
         let child = Command::new(env!("CARGO_BIN_EXE_test-client"))
             .arg("transactions")
             .args([self.job, &number.to_string(), &addresses(&self.scene)])
+            .arg(work_ms)
             .stdout(File::options().append(true).open(&self.log).unwrap())
             .spawn();
         self.processes.insert(number, Member(child.unwrap()));
@@ -202,6 +206,11 @@ impl Workers {
     }
 }
 
+/// Chunks that the workers fill within a few seconds, at either of their paces.
+fn with_small_chunks(setup: Setup) -> Setup {
+    setup.set("remote.chunk_bytes", quick_or_thorough(4 << 10, 32 << 10))
+}
+
 #[test]
 fn no_transfer_is_torn_lost_or_seen_before_its_commit() {
     // The fourth round is the first that cuts a broker off.
@@ -211,7 +220,7 @@ fn no_transfer_is_torn_lost_or_seen_before_its_commit() {
 #[test]
 fn transfers_stay_whole_while_their_records_are_evicted() {
     let bucket = tempfile::tempdir().unwrap();
-    let setup = with_bucket(bucket.path().to_str().unwrap());
+    let setup = with_small_chunks(with_bucket(bucket.path().to_str().unwrap()));
     let scene = Scene::around(Cluster::started(&setup, BROKERS).unwrap());
     scene.topic_with(
         "accounts",

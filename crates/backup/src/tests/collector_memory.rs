@@ -24,9 +24,12 @@ const NAMED: u64 = (PAGE_OBJECTS * PAGE_OBJECTS) as u64;
 /// The chunks before them, which have expired.
 const EXPIRED: u64 = 64;
 const CHUNK_BYTES: u64 = 1_000;
-/// The cap on the data of the process, with the stacks of its threads. The names of the larger
-/// bucket alone take more.
-const CAP_KIB: u64 = 96 << 10;
+/// The partitions of a bucket, and the cap in KiB on the data of the process, with the stacks of
+/// its threads. The names in each bucket alone take more than its cap. The second bucket is only
+/// collected with `THOROUGH`.
+const SIZES: [(u32, u64); 2] = [(350, 48 << 10), (1_000, 96 << 10)];
+/// The default stacks would take most of the smaller cap.
+const STACK_BYTES: usize = 512 << 10;
 /// Tells the process under the cap how many partitions to use.
 const PARTITIONS: &str = "HIGHWATER_TEST_PARTITIONS";
 
@@ -209,17 +212,20 @@ fn collect_bucket_of(partitions: u32) {
 }
 
 #[test]
-fn a_pass_fits_under_one_cap_at_the_usual_size_and_at_ten_times_that() {
+fn a_pass_takes_less_memory_than_the_names_in_its_bucket() {
     if let Ok(partitions) = std::env::var(PARTITIONS) {
         return collect_bucket_of(partitions.parse().unwrap());
     }
-    for partitions in [100, 1_000] {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let sizes = if is_thorough { &SIZES[..] } else { &SIZES[..1] };
+    for (partitions, cap_kib) in sizes {
         let run = Command::new("sh")
-            .args(["-c", &format!("ulimit -d {CAP_KIB} && exec \"$@\"")])
+            .args(["-c", &format!("ulimit -d {cap_kib} && exec \"$@\"")])
             .arg("sh")
             .arg(std::env::current_exe().unwrap())
             .arg("collector_memory::")
             .env(PARTITIONS, partitions.to_string())
+            .env("RUST_MIN_STACK", STACK_BYTES.to_string())
             .output()
             .unwrap();
         let passed = String::from_utf8_lossy(&run.stdout).contains("1 passed");

@@ -143,7 +143,10 @@ proptest! {
     ) {
         let (all, racks) = (brokers(letters.len()), Racks::lettered(&letters));
         for _ in 0..4 * now.len() {
-            let planned = plan(now.clone(), &all, &racks).into_iter();
+            let planned = plan(now.clone(), &all, &racks);
+            if planned == now {
+                break;
+            }
             let changes = now.iter_mut().zip(planned).filter(|(now, then)| *now != then);
             changes.take(at_once).for_each(|(now, then)| *now = then);
         }

@@ -61,6 +61,15 @@ fn seeds(few: u64, many: u64) -> Range<u64> {
     if is_thorough() { 0..many } else { 0..few }
 }
 
+/// Seeds that were red once run only with `THOROUGH`, since each fix has a test of its own.
+fn kept(seeds: &[u64]) -> Vec<u64> {
+    if is_thorough() {
+        seeds.to_vec()
+    } else {
+        Vec::new()
+    }
+}
+
 /// Runs further seeds until one has reached the state that `counter` counts.
 fn reach(counts: &mut Counts, counter: Counter, options: &Options) {
     for seed in 100..500 {
@@ -90,51 +99,69 @@ fn with(change: impl FnOnce(&mut Options)) -> Options {
     options
 }
 
+/// Runs the seeds with the usual options, and checks that their clients and faults were busy.
+fn run_usual_seeds() -> Counts {
+    let chosen = seeds(2, 40)
+        .chain(kept(&KEPT))
+        .chain(RARE)
+        .chain(OVERRULING);
+    let mut counts = clean(chosen.collect::<BTreeSet<_>>(), &Options::default());
+    let plain = with(|it| it.is_plain = true);
+    counts += clean(std::iter::once(0).chain(kept(&KEPT_PLAIN)), &plain);
+    assert!(counts[Counter::AckedBatches] > 0, "{counts}");
+    if is_thorough() {
+        for (counter, least) in [
+            (Counter::AckedBatches, 1_600),
+            (Counter::AgedBatches, 80),
+            (Counter::Transactions, 32),
+            (Counter::CompactedRecords, 1_600),
+            (Counter::CompactedTransactionalRecords, 0),
+            (Counter::Leaders, 80),
+        ] {
+            assert!(counts[counter] > least, "{counter:?} of\n{counts}");
+        }
+    }
+    counts
+}
+
+/// Without `THOROUGH`, too few seeds run to reach each rare state, so that is not checked.
 #[test]
 fn no_seed_breaks_a_promise_and_each_rare_state_is_reached() {
     let usual = Options::default();
-    let distinct = BTreeSet::from_iter(seeds(10, 40).chain(KEPT).chain(RARE).chain(OVERRULING));
-    let mut counts = clean(distinct, &usual);
-    counts += clean(KEPT_PLAIN, &with(|it| it.is_plain = true));
-    for (counter, least) in [
-        (Counter::AckedBatches, 1_600),
-        (Counter::AgedBatches, 80),
-        (Counter::Transactions, 32),
-        (Counter::CompactedRecords, 1_600),
-        (Counter::CompactedTransactionalRecords, 0),
-        (Counter::Leaders, 80),
-    ] {
-        assert!(counts[counter] > least, "{counter:?} of\n{counts}");
-    }
-    let cached = BTreeSet::from_iter(seeds(5, 12).chain([RARE_CACHED]));
+    let mut counts = run_usual_seeds();
+    let cached = BTreeSet::from_iter(seeds(1, 12).chain([RARE_CACHED]));
     counts += clean(cached, &with(|it| it.caches = true));
-    counts += clean(seeds(8, 12), &with(|it| it.clones = true));
-    counts += clean(seeds(4, 12), &with(|it| it.quiesces = true));
+    counts += clean(seeds(3, 12), &with(|it| it.clones = true));
+    counts += clean(seeds(2, 12), &with(|it| it.quiesces = true));
     let managed = with(|it| it.managed = true);
-    counts += clean(seeds(4, 10).chain(KEPT_MANAGED), &managed);
-    assert!(
-        counts[Counter::BalancedMoves] > counts[Counter::ReplacingMoves],
-        "{counts}"
-    );
+    counts += clean(seeds(3, 10).chain(kept(&KEPT_MANAGED)), &managed);
+    let is_mostly_balancing = counts[Counter::BalancedMoves] > counts[Counter::ReplacingMoves];
     let administered = with(|it| it.administered = true);
-    counts += clean(seeds(2, 4).chain([RARE_ADMINISTERED]), &administered);
+    counts += clean(seeds(1, 4).chain([RARE_ADMINISTERED]), &administered);
     let recovered = with(|it| it.recovered = true);
-    counts += clean(
-        seeds(1, 4).chain([RARE_RECOVERED, KEPT_RECOVERED]),
-        &recovered,
-    );
+    let chosen = seeds(1, 4)
+        .chain([RARE_RECOVERED])
+        .chain(kept(&[KEPT_RECOVERED]));
+    counts += clean(chosen, &recovered);
     let schemas = with(|it| it.schemas = true);
-    counts += clean(seeds(1, 6).chain(KEPT_SCHEMAS), &schemas);
+    counts += clean(seeds(1, 6).chain(kept(&KEPT_SCHEMAS)), &schemas);
     let ends = with(|it| it.asks_for_ends = true);
-    counts += clean(seeds(1, 4).chain([RARE_ENDS]).chain(KEPT_ENDS), &ends);
+    counts += clean(
+        seeds(0, 4).chain([RARE_ENDS]).chain(kept(&KEPT_ENDS)),
+        &ends,
+    );
     let tiered = with(|it| it.tiers = true);
-    counts += clean(seeds(3, 10), &tiered);
+    counts += clean(seeds(1, 10), &tiered);
     counts += clean(
         seeds(1, 2),
         &with(|it| (it.tiers, it.recovered) = (true, true)),
     );
     let backed_up = with(|it| it.backs_up = true);
-    counts += clean(seeds(3, 10).chain(KEPT_BACKED_UP), &backed_up);
+    counts += clean(seeds(1, 10).chain(kept(&KEPT_BACKED_UP)), &backed_up);
+    if !is_thorough() {
+        return;
+    }
+    assert!(is_mostly_balancing, "{counts}");
     // Few seeds get there, and which ones changes with the simulator.
     for (counter, options) in [
         (Counter::RepairedWhileFilling, &usual),
@@ -183,13 +210,11 @@ fn a_segment_is_fetched_whole_where_logs_are_compacted() {
 fn the_same_seed_does_the_same_again() {
     let (usual, managed) = (Options::default(), with(|it| it.managed = true));
     let schemas = with(|it| it.schemas = true);
-    for (seed, options) in [
-        (1, &usual),
-        (16, &usual),
-        (27, &usual),
-        (1, &managed),
-        (1, &schemas),
-    ] {
+    let mut runs = vec![(1, &usual), (1, &managed), (1, &schemas)];
+    if is_thorough() {
+        runs.extend([(16, &usual), (27, &usual)]);
+    }
+    for (seed, options) in runs {
         let [first, second] = [(); 2].map(|()| crate::run(seed, options).unwrap());
         assert_eq!(first, second, "seed {seed}{options}");
     }

@@ -1,4 +1,5 @@
-//! Runs transactions until the process is killed. The arguments are `JOB NAME BROKERS`.
+//! Runs transactions until the process is killed. The arguments are `JOB NAME BROKERS WORK_MS`.
+//! Each transaction takes at least `WORK_MS`, so that most faults hit one.
 //!
 //! - `transfer` moves money between the partitions of `accounts`. Both records of a transfer have
 //!   its id as their key. It prints `committed ID` or `aborted ID` when it knows the outcome.
@@ -6,33 +7,32 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use highwater_client::{Client, Error, Record, Transaction};
 
 /// Short, because tests wait for it. But two heartbeats must fit into it, and each waits a third of
 /// it at the coordinator. So a member is lost while answers take a sixth of it.
 const SESSION: Duration = Duration::from_secs(6);
-/// The time that each transaction stays open, so that most faults hit one.
-const WORK: Duration = Duration::from_millis(20);
 const ACCOUNTS: u32 = 4;
 
 pub(crate) async fn run(arguments: &[String]) -> Result<()> {
-    let [job, name, brokers] = arguments else {
-        bail!("usage: test-client transactions JOB NAME BROKERS");
+    let [job, name, brokers, work_ms] = arguments else {
+        bail!("usage: test-client transactions JOB NAME BROKERS WORK_MS");
     };
+    let work = Duration::from_millis(work_ms.parse().context("WORK_MS")?);
     let client = Client::connect(brokers).await?;
     match job.as_str() {
-        "transfer" => run_transfers(&client, name).await,
-        "copy" => copy(&client, name).await,
+        "transfer" => run_transfers(&client, name, work).await,
+        "copy" => copy(&client, name, work).await,
         _ => bail!("there is no job {job}"),
     }
 }
 
-async fn run_transfers(client: &Client, name: &str) -> Result<()> {
+async fn run_transfers(client: &Client, name: &str, work: Duration) -> Result<()> {
     let producer = client.producer().transactional(name).await?;
     loop {
         let id = uuid::Uuid::new_v4().to_string();
-        match transfer(producer.transaction().await?, &id).await {
+        match transfer(producer.transaction().await?, &id, work).await {
             Ok(true) => println!("committed {id}"),
             Err(error) if !error.is_retriable() => return Err(error.into()),
             Ok(false) | Err(_) => println!("aborted {id}"),
@@ -41,7 +41,7 @@ async fn run_transfers(client: &Client, name: &str) -> Result<()> {
 }
 
 /// Returns whether it committed. One in five is dropped on purpose.
-async fn transfer(transaction: Transaction, id: &str) -> Result<bool, Error> {
+async fn transfer(transaction: Transaction, id: &str, work: Duration) -> Result<bool, Error> {
     let (from, cents) = (
         rand::random_range(0..ACCOUNTS),
         rand::random_range(1..1000_i64),
@@ -53,7 +53,7 @@ async fn transfer(transaction: Transaction, id: &str) -> Result<bool, Error> {
             .send(entry(from).value(&(-cents).to_string()))
             .await?,
     );
-    tokio::time::sleep(WORK).await;
+    tokio::time::sleep(work).await;
     drop(
         transaction
             .send(entry(to).value(&cents.to_string()))
@@ -65,7 +65,7 @@ async fn transfer(transaction: Transaction, id: &str) -> Result<bool, Error> {
     transaction.commit().await.map(|()| true)
 }
 
-async fn copy(client: &Client, name: &str) -> Result<()> {
+async fn copy(client: &Client, name: &str, work: Duration) -> Result<()> {
     let group = client
         .consumer()
         .group("copy")
@@ -83,7 +83,7 @@ async fn copy(client: &Client, name: &str) -> Result<()> {
         {
             records.push(record);
         }
-        tokio::time::sleep(WORK).await;
+        tokio::time::sleep(work).await;
         let copies = records
             .iter()
             .map(|record| Record::to("output").copy_of(record));

@@ -1,7 +1,6 @@
 //! Workers whose cluster loses all its disks, and comes back from its bucket.
 
 use highwater_client::Restore;
-use highwater_kit::process::Setup;
 use highwater_tests::backup::{take_point, until_restored};
 
 use super::*;
@@ -9,7 +8,7 @@ use crate::cluster::object_storage::servers::Server;
 
 /// Points follow each other closely, and the collector is right behind them.
 fn with_points(setup: Setup) -> Setup {
-    setup
+    with_small_chunks(setup)
         .set("remote.point_interval_ms", 300)
         .set("remote.points_kept", 2)
         .set("remote.collect_interval_ms", 200)
@@ -88,7 +87,9 @@ fn a_restored_group_copies_each_record_exactly_once() {
     let bucket = tempfile::tempdir().unwrap();
     let setup = with_points(with_bucket(bucket.path().to_str().unwrap()));
     let (mut copiers, mut produced) = (Workers::evicting(&setup, "copy", &["input", "output"]), 0);
-    copiers.progress(&mut |workers| (0..10).for_each(|_| workers.feed(&mut produced)));
+    // Enough input that the copiers are still at work when the point is taken.
+    let feeds = quick_or_thorough(3, 10);
+    copiers.progress(&mut |workers| (0..feeds).for_each(|_| workers.feed(&mut produced)));
     copiers.lose_all_disks(&setup);
     (0..WORKERS).for_each(|number| copiers.restart(number));
     copiers.check_copies(produced);

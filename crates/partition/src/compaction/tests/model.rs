@@ -32,8 +32,10 @@ struct Run {
 
 #[test]
 fn the_last_committed_value_of_each_key_survives_everything() {
+    let is_thorough = std::env::var_os("THOROUGH").is_some();
+    let default = if is_thorough { 20 } else { 6 };
     let seeds =
-        std::env::var("HIGHWATER_COMPACTION_SEEDS").map_or(20, |text| text.parse().unwrap());
+        std::env::var("HIGHWATER_COMPACTION_SEEDS").map_or(default, |text| text.parse().unwrap());
     for seed in 0..seeds {
         println!("seed {seed}");
         let mut run = Run {
