@@ -14,12 +14,15 @@ use crate::process::{Broker, Setup};
 
 /// Brokers with the numbers 1, 2 and so on. Dropping it kills their processes.
 ///
-/// Clients reach the brokers directly; the brokers reach each other through the network.
+/// Clients reach the brokers directly; the brokers reach each other through the network, unless
+/// their setup is [`direct`](Setup::direct).
 #[derive(Debug)]
 pub struct Cluster {
     brokers: BTreeMap<u32, Broker>,
     /// Where each listens for the others.
     behind_doors: BTreeMap<u32, ReservedPort>,
+    /// Where the others are told to find each.
+    advertised: BTreeMap<u32, SocketAddr>,
     network: Network,
 }
 
@@ -47,13 +50,24 @@ impl Cluster {
                 .map(|(number, port)| (*number, port.address()))
                 .collect(),
         )?;
+        let setups: Vec<_> = (1..=count).map(setup).collect();
+        let mut advertised = BTreeMap::new();
+        for ((number, port), setup) in behind_doors.iter().zip(&setups) {
+            let address = if setup.is_direct {
+                port.address()
+            } else {
+                network.door(*number)
+            };
+            advertised.insert(*number, address);
+        }
         let mut cluster = Self {
             brokers: BTreeMap::new(),
             behind_doors,
+            advertised,
             network,
         };
-        for number in 1..=count {
-            let setup = cluster.setup_of(&setup(number), number);
+        for (number, setup) in (1..=count).zip(&setups) {
+            let setup = cluster.setup_of(setup, number);
             cluster.brokers.insert(number, Broker::new(setup)?);
         }
         Ok(cluster)
@@ -84,18 +98,14 @@ impl Cluster {
                 "server.peer.address",
                 quoted(&self.behind_doors[&number].address()),
             )
-            .set("server.peer.advertised", quoted(&self.network.door(number)))
+            .set("server.peer.advertised", quoted(&self.advertised[&number]))
             .set("cluster.seeds", quoted(&self.seeds()))
     }
 
     /// The list of seeds that each broker is given.
     #[must_use]
     pub fn seeds(&self) -> String {
-        seed_list(
-            self.behind_doors
-                .keys()
-                .map(|number| self.network.door(*number)),
-        )
+        seed_list(self.advertised.values().copied())
     }
 
     /// The numbers of the brokers.
@@ -111,8 +121,13 @@ impl Cluster {
     }
 
     /// The network between the brokers.
+    ///
+    /// # Panics
+    /// When a broker is reached directly, because faults of the network would then miss it.
     #[must_use]
     pub fn network(&self) -> &Network {
+        let is_bypassed = self.brokers.values().any(|broker| broker.setup().is_direct);
+        assert!(!is_bypassed, "this test needs a setup that is not `direct`");
         &self.network
     }
 

@@ -36,6 +36,7 @@ pub struct Setup {
     settings: BTreeMap<String, String>,
     environment: BTreeMap<String, OsString>,
     data_dir: Option<PathBuf>,
+    pub(crate) is_direct: bool,
 }
 
 impl Setup {
@@ -48,6 +49,7 @@ impl Setup {
             settings: BTreeMap::new(),
             environment: BTreeMap::new(),
             data_dir: None,
+            is_direct: false,
         };
         setup
             .set("storage.min_free_bytes", 64 << 20)
@@ -79,6 +81,14 @@ impl Setup {
             .set("storage.checkpoint_interval_bytes", 256 << 10)
             .set("storage.pool_bytes", 256 << 10)
             .set("upkeep.retention_check_ms", 50)
+    }
+
+    /// Lets the other brokers of its cluster connect to it directly. A test that breaks no
+    /// connection then does not pay for the proxy of a [`Network`](crate::network::Network).
+    #[must_use]
+    pub fn direct(mut self) -> Self {
+        self.is_direct = true;
+        self
     }
 
     /// Puts the data directory at `path` instead of into the temporary folder.

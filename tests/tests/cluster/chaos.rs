@@ -50,7 +50,7 @@ fn mend(scene: &mut Scene, fault: Fault, on: u32) {
 
 #[test]
 fn nothing_acknowledged_is_lost_or_doubled_in_a_chain_of_faults() {
-    let mut scene = Scene::new();
+    let mut scene = Scene::with_network();
     let places = scene.topic("events", 4);
     let load = scene.load(places.clone());
     let mut random = StdRng::seed_from_u64(8);

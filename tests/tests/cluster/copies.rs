@@ -125,7 +125,7 @@ fn assert_holds(scene: &Scene, expected: &FinalLog) {
 
 #[test]
 fn copies_of_all_brokers_end_before_they_call_the_running_cluster() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     let places = live.topic("events", 3);
     let load = live.load(places.clone());
     wait_for_acks_in(&load, &places, 20);
@@ -153,7 +153,7 @@ fn copies_of_all_brokers_end_before_they_call_the_running_cluster() {
 
 #[test]
 fn a_broker_moves_after_a_kill_and_the_others_refuse_its_copy() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     let places = live.topic("events", 3);
     let load = live.load(places.clone());
     wait_for_acks_in(&load, &places, 20);
@@ -183,7 +183,7 @@ fn a_broker_moves_after_a_kill_and_the_others_refuse_its_copy() {
 
 #[test]
 fn a_majority_of_copies_does_not_win_a_broker_that_restarts() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     let places = live.topic("events", 3);
     let mut copies = stop_and_copy(&mut live);
     // With the originals off, this is a restore. It keeps calling broker 3 at its address.
@@ -207,7 +207,7 @@ fn a_majority_of_copies_does_not_win_a_broker_that_restarts() {
 
 #[test]
 fn a_process_that_wakes_after_its_broker_was_restarted_elsewhere_ends() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     let places = live.topic("events", 3);
     let load = live.load(places.clone());
     wait_for_acks_in(&load, &places, 20);
@@ -228,7 +228,7 @@ fn a_process_that_wakes_after_its_broker_was_restarted_elsewhere_ends() {
 
 #[test]
 fn forked_copies_are_a_cluster_of_their_own_with_all_records() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     let places = live.topic("events", 2);
     let load = live.load(places.clone());
     wait_for_acks_in(&load, &places, 20);
@@ -267,7 +267,7 @@ fn forked_copies_are_a_cluster_of_their_own_with_all_records() {
 
 #[test]
 fn a_fork_calls_no_address_of_its_original_and_names_the_copy_that_was_left_out() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     for number in 1..=BROKERS {
         live.cluster.kill(number).unwrap();
         move_broker(&mut live, number);
@@ -302,7 +302,7 @@ fn a_fork_calls_no_address_of_its_original_and_names_the_copy_that_was_left_out(
 
 #[test]
 fn a_fork_refuses_the_seeds_of_its_original_and_one_copy_can_be_recovered_alone() {
-    let mut live = Scene::new();
+    let mut live = Scene::with_network();
     live.topic("events", 1);
     let mut copies = stop_and_copy(&mut live);
     start(&mut live, &[1, 2, 3]);

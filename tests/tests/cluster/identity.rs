@@ -16,7 +16,7 @@ fn is_refused(broker: &mut Broker) -> bool {
 
 #[test]
 fn a_broker_that_lost_its_disk_is_refused_under_its_old_number() {
-    let mut scene = Scene::new();
+    let mut scene = Scene::with_network();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 20);
@@ -34,7 +34,7 @@ fn a_broker_that_lost_its_disk_is_refused_under_its_old_number() {
 
 #[test]
 fn another_process_under_the_number_of_a_broker_is_refused() {
-    let scene = Scene::new();
+    let scene = Scene::with_network();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 20);

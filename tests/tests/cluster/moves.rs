@@ -14,7 +14,7 @@ const TOPIC: &str = "events";
 const BROKERS: u32 = 4;
 
 fn scene() -> Scene {
-    Scene::around(Cluster::started(&setup(), BROKERS).unwrap())
+    Scene::around(Cluster::started(&setup().direct(), BROKERS).unwrap())
 }
 
 impl Scene {

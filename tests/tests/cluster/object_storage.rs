@@ -58,8 +58,8 @@ fn has_finding(scene: &Scene, reason: &str) -> bool {
 }
 
 /// Kills brokers under load, with `meanwhile` after each start, and judges all records.
-fn endure(setup: &Setup, meanwhile: impl Fn(&Scene, &dyn Fn())) {
-    let mut scene = Scene::around(Cluster::started(setup, BROKERS).unwrap());
+fn endure(setup: Setup, meanwhile: impl Fn(&Scene, &dyn Fn())) {
+    let mut scene = Scene::around(Cluster::started(&setup.direct(), BROKERS).unwrap());
     let places = scene.topic_with("events", 2, BROKERS, &EVICTING);
     let load = scene.bulk_load(places.clone());
     let go_on = || wait_for_acks_in(&load, &places, 50);
@@ -84,7 +84,7 @@ fn endure(setup: &Setup, meanwhile: impl Fn(&Scene, &dyn Fn())) {
 #[test]
 fn nothing_is_lost_or_doubled_in_a_directory_when_brokers_are_killed() {
     let bucket = tempfile::tempdir().unwrap();
-    endure(&with_bucket(bucket.path().to_str().unwrap()), |_, _| ());
+    endure(with_bucket(bucket.path().to_str().unwrap()), |_, _| ());
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn nothing_is_lost_in_a_real_server_and_records_are_taken_while_it_hangs() {
     let Some(server) = Server::start() else {
         return;
     };
-    endure(&server.setup(), |scene, go_on| {
+    endure(server.setup(), |scene, go_on| {
         server.signal(Signal::STOP);
         wait_until("the finding", || has_finding(scene, "REMOTE_BEHIND"));
         go_on();

@@ -6,7 +6,7 @@ use crate::cluster::scene::{Scene, lingering, rounds, wait_for_acks_in};
 
 #[test]
 fn a_leader_that_is_cut_off_is_replaced_and_acknowledges_nothing_more() {
-    let scene = Scene::new();
+    let scene = Scene::with_network();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     for _ in 0..rounds(1).div_ceil(2) {
@@ -22,7 +22,7 @@ fn a_leader_that_is_cut_off_is_replaced_and_acknowledges_nothing_more() {
 
 #[test]
 fn a_leader_that_is_not_heard_is_replaced() {
-    let scene = Scene::new();
+    let scene = Scene::with_network();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     for round in 0..rounds(4).div_ceil(2) {
@@ -43,7 +43,7 @@ fn a_leader_that_is_not_heard_is_replaced() {
 
 #[test]
 fn two_brokers_that_do_not_reach_each_other_go_on_through_the_third() {
-    let scene = Scene::new();
+    let scene = Scene::with_network();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     for (one, other) in [(1, 2), (2, 3), (1, 3)] {
@@ -58,7 +58,7 @@ fn two_brokers_that_do_not_reach_each_other_go_on_through_the_third() {
 
 #[test]
 fn broken_connections_and_delays_cost_nothing_but_time() {
-    let scene = Scene::new();
+    let scene = Scene::with_network();
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     scene.cluster.network().delay(Duration::from_millis(5));

@@ -54,7 +54,7 @@ fn send(scene: &Scene, topic: &str, numbers: std::ops::Range<usize>) {
 impl Filled {
     fn new(setup: Setup, replicas: u32) -> Self {
         // On a busy machine no broker must seem to be down by chance.
-        let setup = setup.set("cluster.missed_heartbeats", 15);
+        let setup = setup.direct().set("cluster.missed_heartbeats", 15);
         let scene = Scene::around(Cluster::started(&setup, BROKERS).unwrap());
         let place = scene.topic_with("events", 1, replicas, &[])[0];
         let mut filled = Self {

@@ -41,8 +41,13 @@ pub(crate) struct Scene {
 }
 
 impl Scene {
-    /// A cluster that serves.
+    /// A cluster that serves, and whose brokers connect to each other directly.
     pub(crate) fn new() -> Self {
+        Self::around(Cluster::started(&setup().direct(), BROKERS).unwrap())
+    }
+
+    /// A cluster that serves, with a network between its brokers that the test can break.
+    pub(crate) fn with_network() -> Self {
         Self::around(Cluster::started(&setup(), BROKERS).unwrap())
     }
 
@@ -54,7 +59,7 @@ impl Scene {
 
     /// The same with other settings.
     pub(crate) fn steady_with(setup: Setup, brokers: u32) -> Self {
-        let setup = setup.set("cluster.missed_heartbeats", 15);
+        let setup = setup.direct().set("cluster.missed_heartbeats", 15);
         let scene = Self::around(Cluster::started(&setup, brokers).unwrap());
         for address in scene.cluster.addresses() {
             let api = scene.runtime.block_on(async { Api::new(address) });

@@ -62,7 +62,7 @@ fn wait_until_seen(scene: &Scene, number: u32, expected: &BTreeSet<String>) {
 
 #[test]
 fn what_was_done_to_topics_stays_done_whichever_broker_is_killed() {
-    let mut scene = Scene::new();
+    let mut scene = Scene::with_network();
     let mut random = StdRng::seed_from_u64(9);
     let mut expected = BTreeSet::new();
     for round in 0..rounds(1).div_ceil(2) {
@@ -98,7 +98,7 @@ fn create_at(scene: &Scene, api: &Api, name: &str) {
 
 #[test]
 fn what_one_broker_acknowledged_another_lists_that_had_not_heard_of_it() {
-    let scene = Scene::new();
+    let scene = Scene::with_network();
     let _context = scene.runtime.enter();
     let api = |number| Api::new(scene.cluster.broker(number).address());
     let mut before = BTreeSet::new();

@@ -36,7 +36,7 @@ struct Workers {
 
 impl Workers {
     fn start(job: &'static str, topics: &[&str]) -> Self {
-        let scene = Scene::new();
+        let scene = Scene::with_network();
         for topic in topics {
             scene.topic(topic, PARTITIONS);
         }
