@@ -242,9 +242,14 @@ impl CoordinatorReplica {
         Some(update)
     }
 
-    /// Whether a member is one of a consumer group, as after the conversion of its classic group.
-    fn is_consumer(&self, group: &str, member: &str) -> bool {
-        matches!(self.machine.kind(group), Some(Kind::Consumer(it)) if it.record(member).is_some())
+    /// Whether a group has a member, counting pending proposals. A conversion between the two
+    /// protocols removes each member and adds it again, so a removal need not be final.
+    fn has_member(&self, group: &str, member: &str) -> bool {
+        match self.machine.kind(group) {
+            Some(Kind::Consumer(group)) => group.record(member).is_some(),
+            Some(Kind::Classic(group)) => group.session_timeout_ms(member).is_some(),
+            Some(Kind::Share(_)) | None => false,
+        }
     }
 
     /// The timestamp for offset commits and member removals. With an untrusted clock it is never
@@ -429,7 +434,7 @@ impl Machine for CoordinatorReplica {
             let Event { group, change } = event;
             if let Change::Classic { change, .. } = &change
                 && let ClassicChange::Removed(member) = change
-                && !self.is_consumer(&group, member)
+                && !self.has_member(&group, member)
             {
                 self.sessions.forget(&group, member);
             }

@@ -363,6 +363,15 @@ fn an_id_whose_removal_was_retracted_still_expires() {
     assert_eq!(stage.state(), "Dead");
 }
 
+#[test]
+fn a_static_member_expires_after_two_conversions_that_were_committed_together() {
+    let mut stage = ClassicStage::default();
+    stage.run("Join a/i new ; hold ; join g b t ; Leave b ; commit-held");
+    assert_eq!(stage.state(), "Preparing 4 [a]");
+    stage.run("tick 2000 ; tick 2000 ; expire-offsets 0");
+    assert_eq!(stage.state(), "Dead");
+}
+
 /// `N` stands for a new member id and `M` for one of the last few.
 const RANDOM_COMMANDS: &[&str] = &[
     "Join N new",
