@@ -11,6 +11,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 mod deletes;
+pub mod envelope;
+pub mod held;
+pub mod order;
 mod past;
 pub mod pattern;
 pub mod progress;
@@ -144,10 +147,9 @@ pub fn task_of_key(key: &str) -> Option<(&str, u32)> {
 
 /// The [`Input::moved_format`] of the value of a record in a moved topic. `None` if it is no event.
 pub fn moved_format(value: &[u8]) -> Option<u32> {
-    // An event begins with a zero, its time as a varint, and the format.
-    let rest = value.strip_prefix(&[0])?;
-    let time_bytes = rest.iter().position(|byte| *byte < 0x80)? + 1;
-    Some(u32::from_be_bytes(*rest[time_bytes..].first_chunk()?))
+    let (envelope, value) = postcard::take_from_bytes::<envelope::Envelope>(value).ok()?;
+    envelope.event_time_ms()?;
+    Some(u32::from_be_bytes(*value.first_chunk()?))
 }
 
 /// How the copy that started last divides the app's work.

@@ -1,0 +1,62 @@
+//! The order in which operators take events.
+//!
+//! An order key depends only on the input records, never on when or where they are processed. That
+//! is why an app gives the same results live, in a backlog and after a crash.
+
+use serde::{Deserialize, Serialize};
+
+/// The part of an [`OrderKey`] that names the cause of an event: a record, a timer, or the result of
+/// an operator that waits for the watermark. Positions compare field by field.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Position {
+    /// The stream time in milliseconds since 1970. For a record, that is the greatest event time in
+    /// its partition up to and including it.
+    pub time_ms: i64,
+    /// The rank of the record's topic, or [`Position::TIMER`] or [`Position::RESULT`].
+    pub input: u16,
+    /// The record's partition. Zero for a timer or a result.
+    pub partition: u32,
+    /// The record's offset, or the number of the operator that has the timer or the result.
+    pub offset: u64,
+    /// The wall clock has decided when the event occurs. Such events follow all others of the same
+    /// cause, in the order of their arrival.
+    pub by_clock: bool,
+}
+
+impl Position {
+    /// The input of timers, which precede the records of their stream time.
+    pub const TIMER: u16 = 0;
+    /// The rank of the first input topic.
+    pub const FIRST_TOPIC: u16 = 1;
+    /// The input of results that waited for the watermark. They follow the records of their time.
+    pub const RESULT: u16 = u16::MAX;
+
+    /// Precedes every event.
+    pub const MIN: Self = Self::start_of(i64::MIN, Self::TIMER);
+    /// Follows every event.
+    pub const MAX: Self = Self {
+        offset: u64::MAX,
+        ..Self::start_of(i64::MAX, Self::RESULT)
+    };
+
+    /// The first position of an input at a stream time.
+    pub const fn start_of(time_ms: i64, input: u16) -> Self {
+        Self {
+            time_ms,
+            input,
+            partition: 0,
+            offset: 0,
+            by_clock: false,
+        }
+    }
+}
+
+/// The place of an event in the order of its stream.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OrderKey {
+    /// The cause of the event.
+    pub position: Position,
+    /// Orders the events that have the same cause. An operator that makes several events of one,
+    /// such as `flat_map`, extends the path of each.
+    pub path: Box<[u8]>,
+}
