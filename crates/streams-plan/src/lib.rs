@@ -18,9 +18,11 @@ mod past;
 pub mod pattern;
 pub mod progress;
 pub mod state_log;
+mod version;
 mod way;
 
 pub use deletes::{expired_deletes_warning, first_read_key};
+pub use version::{UNFINISHED, VERSION};
 pub use way::Way;
 
 /// The names of the topics that an app creates.
@@ -108,12 +110,6 @@ pub mod headers {
     pub const WATERMARK: &str = "highwater.app.watermark";
 }
 
-/// The version of [`Plan`] and of the records in an app's other topics.
-pub const VERSION: u32 = 1;
-
-/// The [`Plan::version`] while an app is reset or a savepoint is restored. No program starts on it.
-pub const UNFINISHED: u32 = u32::MAX;
-
 /// The key of the [`Plan`]. Without this record the app starts as a new one.
 pub const PLAN_KEY: &str = "plan";
 
@@ -156,6 +152,7 @@ pub fn moved_format(value: &[u8]) -> Option<u32> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// See [`VERSION`].
+    #[serde(with = "version")]
     pub version: u32,
     /// The stages.
     pub stages: Vec<Stage>,

@@ -9,7 +9,7 @@ use highwater_streams_plan::{self as stored, topics};
 
 use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
-use super::{Instance, MAX_WRITE_BYTES, leftovers, published, superseded};
+use super::{Instance, MAX_WRITE_BYTES, leftovers, old_instances, published, superseded};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::task::Limits;
@@ -46,13 +46,31 @@ impl Deployment {
     /// plan of a copy that has run already, and must not replace that of a later program.
     pub(super) async fn new(instance: &Instance, last: Option<&stored::Plan>) -> Result<Self> {
         loop {
-            if let Some(deployment) = Self::attempt(instance, last).await? {
+            match Self::try_new(instance, last).await? {
+                Some(deployment) => return Ok(deployment),
+                None => old_instances::stand_by(instance).await?,
+            }
+        }
+    }
+
+    /// Like [`Deployment::new`], but returns `None` instead of waiting for [`old_instances`].
+    pub(super) async fn try_new(
+        instance: &Instance,
+        last: Option<&stored::Plan>,
+    ) -> Result<Option<Self>> {
+        loop {
+            let deployment = Self::attempt(instance, last).await?;
+            if old_instances::are_members(instance).await? {
+                return Ok(None);
+            }
+            if deployment.is_some() {
                 return Ok(deployment);
             }
         }
     }
 
-    /// `None` if another copy has stored a plan meanwhile, or after a wait for a later program.
+    /// `None` if another copy has stored a plan meanwhile, after a wait for a later program, or if
+    /// old instances still use the stored plan.
     async fn attempt(instance: &Instance, last: Option<&stored::Plan>) -> Result<Option<Self>> {
         let (admin, app) = (instance.client.admin(), &instance.settings.name);
         let mut existing = catalog(&admin).await?;
@@ -93,6 +111,9 @@ impl Deployment {
             if old.input(&input.topic).is_none() {
                 input.former_watermarks_ms = task_watermarks(&commits, &input.topic);
             }
+        }
+        if old.version < stored.version && old_instances::are_members(instance).await? {
+            return Ok(None);
         }
         published::find_writers(instance, &mut plan, &existing).await?;
         let mut topics = create_topics(&admin, &mut plan, &stored, &existing).await?;

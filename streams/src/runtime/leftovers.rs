@@ -118,7 +118,7 @@ async fn has_reader(instance: &Instance, topic: &str) -> Result<bool> {
     Ok(members.iter().any(|it| it.topics.contains(topic)))
 }
 
-async fn members(instance: &Instance) -> Result<Vec<MemberDescription>> {
+pub(super) async fn members(instance: &Instance) -> Result<Vec<MemberDescription>> {
     match instance.client.admin().group(&instance.settings.name).await {
         Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(Vec::new()),
         group => Ok(group?.members),

@@ -16,6 +16,7 @@ mod housekeeping;
 mod http;
 mod leftovers;
 mod metrics;
+mod old_instances;
 mod plan_topic;
 mod published;
 mod reader;

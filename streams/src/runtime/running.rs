@@ -107,14 +107,14 @@ pub(crate) fn start(
             None => None,
         };
         let stores = Stores::open(&instance).await?;
-        let deployment = match Deployment::new(&instance, None).await {
+        let deployment = match Deployment::try_new(&instance, None).await {
             // The client had the id of a topic that has been created anew, and has dropped it.
             Err(Error::Client(error)) if error.reason() == Reason::UnknownTopicId => {
-                Deployment::new(&instance, None).await
+                Deployment::try_new(&instance, None).await
             }
             deployed => deployed,
         };
-        let sessions = run_sessions(Arc::clone(&instance), Arc::new(deployment?), stores.clone());
+        let sessions = run_sessions(Arc::clone(&instance), deployment?, stores.clone());
         Ok(Running {
             instance,
             http_address: server.as_ref().map(|server| server.address),
@@ -128,11 +128,22 @@ pub(crate) fn start(
     })
 }
 
+/// `first` is `None` if the instance has to stand by before it can plan.
 async fn run_sessions(
     instance: Arc<Instance>,
-    mut deployment: Arc<Deployment>,
+    first: Option<Deployment>,
     stores: Stores,
 ) -> Result<()> {
+    let mut deployment = match first {
+        Some(deployment) => Arc::new(deployment),
+        None => {
+            let deploying = redeploy(&instance, None, true);
+            match instance.stop.run_until_cancelled(deploying).await {
+                Some(deployed) => deployed?,
+                None => return Ok(()),
+            }
+        }
+    };
     let mut has_rebuilt = false;
     loop {
         let ended = session::run(&instance, &deployment, &stores).await;
@@ -161,12 +172,11 @@ async fn run_sessions(
             }
             Err(error) => tolerate(&instance, error)?,
         }
-        let next = redeploy(&instance, Arc::clone(&deployment), is_outdated);
+        let next = redeploy(&instance, Some(&deployment), is_outdated);
         match instance.stop.run_until_cancelled(next).await {
             Some(next) => deployment = next?,
             None => return Ok(()),
         }
-        instance.board().absence = None;
     }
 }
 
@@ -200,20 +210,26 @@ fn is_stale_checkpoint(error: &ClientError, plan: &Plan) -> bool {
 /// Waits for the brokers, and plans again if a topic has changed.
 async fn redeploy(
     instance: &Instance,
-    last: Arc<Deployment>,
+    last: Option<&Arc<Deployment>>,
     is_outdated: bool,
 ) -> Result<Arc<Deployment>> {
     loop {
         tokio::time::sleep(RETRY_DELAY).await;
         let next = async {
-            if !is_outdated && last.is_current(instance).await? {
-                return Ok(Arc::clone(&last));
+            if let Some(last) = last
+                && !is_outdated
+                && last.is_current(instance).await?
+            {
+                return Ok(Arc::clone(last));
             }
-            let next = Deployment::new(instance, Some(&last.stored)).await;
+            let next = Deployment::new(instance, last.map(|last| &last.stored)).await;
             next.map(Arc::new)
         };
         match next.await {
-            Ok(next) => return Ok(next),
+            Ok(next) => {
+                instance.board().absence = None;
+                return Ok(next);
+            }
             Err(error) => tolerate(instance, error)?,
         }
     }

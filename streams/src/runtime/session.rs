@@ -16,7 +16,7 @@ use super::housekeeping::Housekeeping;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{Instance, Until, bounded, superseded, topic_times, worker};
+use super::{Instance, Until, bounded, old_instances, superseded, topic_times, worker};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -177,7 +177,7 @@ pub(super) fn join(instance: &Instance, deployment: &Deployment) -> Result<Group
         .client
         .consumer()
         .group(&settings.name)
-        .client_id("highwater-streams")
+        .client_id(old_instances::CLIENT_ID)
         .stages(stages)
         .standbys(settings.standbys)
         .session_timeout(settings.session_timeout);

@@ -85,6 +85,7 @@ pub(super) async fn has_missed_change(session: &Session) -> Result<bool> {
     let (instance, deployment) = (&session.instance, &session.deployment);
     let stored = plan_topic::read(instance).await?;
     Ok(is_cleared(&stored)
+        || stored.version != deployment.stored.version
         || rerouted_topic(&deployment.stored, &stored).is_some()
         || !deployment.is_current(instance).await?)
 }

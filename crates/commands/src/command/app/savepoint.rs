@@ -13,7 +13,7 @@ use serde_json::json;
 
 use super::app_topics::{existing_topics, step_topics};
 use super::saved_dead::SavedDead;
-use super::savepoint_file::{self, Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
+use super::savepoint_file::{Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
 use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -60,7 +60,7 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
     let client = context.connect(&what).await?;
     let app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
     let plan = app.plan(&what)?;
-    if plan.version != VERSION {
+    if !(1..=VERSION).contains(&plan.version) {
         let why = match plan.version {
             _ if app.is_unfinished() => "`app reset` or `app restore` has not finished",
             0 => "it has not started since its reset",
@@ -154,7 +154,7 @@ fn head(
     let topics = app.topics.iter();
     let topics = topics.filter(|topic| names.contains(&topic.name));
     Head {
-        savepoint: savepoint_file::VERSION,
+        savepoint: plan.version,
         app: app.name.clone(),
         offsets: offsets
             .filter(|it| plan.input(&it.topic).is_some() || it.former_input.is_some())

@@ -1,7 +1,7 @@
 //! The file of a savepoint: lines of JSON.
 //!
 //! ```text
-//! the head      {"savepoint":1,"app":..,"plan":..,"offsets":[..],"topics":[..],"dead":..}
+//! the head      {"savepoint":2,"app":..,"plan":..,"offsets":[..],"topics":[..],"dead":..}
 //! each record   {"topic":..,"partition":..,"key":..,"value":..,"headers":[..]}, bytes in base64
 //! the end       {"crc32":..}, of the lines before it
 //! ```
@@ -12,14 +12,13 @@ use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use highwater_streams_plan::Plan;
+use highwater_streams_plan::{Plan, VERSION};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tempfile::NamedTempFile;
 
 use super::saved_dead::SavedDead;
 
-pub(super) const VERSION: u32 = 1;
 /// Begins the name of a file that is being written. A command that is killed leaves it.
 const UNFINISHED: &str = "unfinished-savepoint-";
 /// Above the largest record of an app in base64.
@@ -27,6 +26,8 @@ const MAX_LINE_BYTES: u64 = 32 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Head {
+    /// The version of the plan, which is also that of the records. So an older `highwater` refuses
+    /// exactly the savepoints whose records it does not know.
     pub(super) savepoint: u32,
     pub(super) app: String,
     pub(super) plan: Plan,
@@ -169,6 +170,11 @@ impl Reader {
         }
         self.checksum.update(&line);
         self.parse(&line).map(Some)
+    }
+
+    /// The number of the line that was read last.
+    pub(super) fn line_number(&self) -> u64 {
+        self.lines
     }
 
     /// Parses the line that was read last.
