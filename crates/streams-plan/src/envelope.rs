@@ -52,3 +52,47 @@ impl Envelope {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const POSITION: Position = Position {
+        time_ms: 3,
+        input: 1,
+        partition: 2,
+        offset: 300,
+        by_clock: false,
+    };
+
+    #[test]
+    fn each_envelope_keeps_its_stored_form() {
+        let event = Envelope::Event { time_ms: 2 };
+        let watermark = Envelope::Watermark {
+            sender: 5,
+            watermark_ms: -1,
+        };
+        let ordered_event = Envelope::OrderedEvent {
+            time_ms: 2,
+            order: OrderKey {
+                position: POSITION,
+                path: [9].into(),
+            },
+        };
+        let mark = Envelope::Mark {
+            sender: 5,
+            watermark_ms: -1,
+            frontier: POSITION,
+            has_lag: true,
+        };
+        for (envelope, bytes) in [
+            (event, &b"\x00\x04"[..]),
+            (watermark, b"\x01\x05\x01"),
+            (ordered_event, b"\x02\x04\x06\x01\x02\xac\x02\x00\x01\x09"),
+            (mark, b"\x03\x05\x01\x06\x01\x02\xac\x02\x00\x01"),
+        ] {
+            assert_eq!(postcard::to_stdvec(&envelope).unwrap(), bytes);
+            assert_eq!(postcard::from_bytes(bytes), Ok(envelope));
+        }
+    }
+}

@@ -22,6 +22,36 @@ pub fn released_key(operator: &str) -> String {
     format!("/released/{operator}")
 }
 
+/// An entry of a sorter, as its changelog key names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entry<'a> {
+    /// A [`Block`].
+    Block {
+        /// The operator behind the sorter.
+        operator: &'a str,
+        /// The block's number.
+        number: u64,
+    },
+    /// A [`Released`].
+    Released {
+        /// The operator behind the sorter.
+        operator: &'a str,
+    },
+}
+
+impl<'a> Entry<'a> {
+    /// `None` for any other key of a changelog.
+    pub fn parse(key: &'a [u8]) -> Option<Self> {
+        let key = str::from_utf8(key).ok()?;
+        if let Some(operator) = key.strip_prefix("/released/") {
+            return Some(Self::Released { operator });
+        }
+        let (operator, number) = key.strip_prefix("/held/")?.rsplit_once('/')?;
+        let number = number.parse().ok()?;
+        Some(Self::Block { operator, number })
+    }
+}
+
 /// What a sorter orders events by. Keys compare field by field.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SortKey {
@@ -100,4 +130,78 @@ pub struct RecordRef {
     pub source: u32,
     /// Its offset in that partition.
     pub offset: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SORT_KEY: &[u8] = b"\x06\x01\x02\xac\x02\x00\x01\x01\x09";
+
+    fn sort_key() -> SortKey {
+        SortKey {
+            position: Position {
+                time_ms: 3,
+                input: 1,
+                partition: 2,
+                offset: 300,
+                by_clock: false,
+            },
+            is_left: true,
+            path: [9].into(),
+        }
+    }
+
+    #[test]
+    fn a_block_keeps_its_stored_form() {
+        let block = Block {
+            events: vec![HeldEvent {
+                sort_key: sort_key(),
+                time_ms: 2,
+                key: Some(b"key"),
+                value: b"value",
+                record: Some(RecordRef {
+                    index: 4,
+                    source: 0,
+                    offset: 7,
+                }),
+                metadata: b"meta",
+            }],
+            sources: vec![Source {
+                topic: "in".to_owned(),
+                partition: 2,
+                is_repartition_topic: false,
+            }],
+            records: b"batch",
+        };
+        let event = b"\x04\x01\x03key\x05value\x01\x04\x00\x07\x04meta";
+        let sources = b"\x01\x02in\x02\x00";
+        let bytes = [b"\x01", SORT_KEY, event, sources, b"\x05batch"].concat();
+        assert_eq!(postcard::to_stdvec(&block).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes(&bytes), Ok(block));
+    }
+
+    #[test]
+    fn what_a_sorter_has_released_keeps_its_stored_form() {
+        let released = Released {
+            key: sort_key(),
+            has_overtaken: true,
+        };
+        let bytes = [SORT_KEY, b"\x01"].concat();
+        assert_eq!(postcard::to_stdvec(&released).unwrap(), bytes);
+        assert_eq!(postcard::from_bytes(&bytes), Ok(released));
+    }
+
+    #[test]
+    fn the_keys_of_a_sorter_keep_their_stored_form() {
+        let operator = "fold";
+        assert_eq!(block_prefix(operator), "/held/fold/");
+        assert_eq!(released_key(operator), "/released/fold");
+        let number = 12;
+        let block = Entry::parse(b"/held/fold/12");
+        assert_eq!(block, Some(Entry::Block { operator, number }));
+        let released = Entry::parse(b"/released/fold");
+        assert_eq!(released, Some(Entry::Released { operator }));
+        assert_eq!(Entry::parse(b"held/0/12"), None);
+    }
 }

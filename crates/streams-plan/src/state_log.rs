@@ -3,8 +3,11 @@
 //! ```text
 //! an entry:           step name | '/' | store, one digit | '/' and the key, unless it is null
 //! a part of one:      "/part/" | number | '/' | the entry's key
+//! of a sorter:        see `held`
 //! of the task itself: any other that begins with '/'
 //! ```
+
+use std::borrow::Cow;
 
 use crate::{Plan, StepState};
 
@@ -14,6 +17,30 @@ pub const WATERMARK_KEY: &[u8] = b"/watermark";
 
 /// The watermarks that the task's steps have handed on: a list of names and times in postcard.
 pub const HOLDS_KEY: &[u8] = b"/holds";
+
+/// Ends the name of an entry of [`HOLDS_KEY`] whose time is not a watermark: a bounded run has
+/// closed the operator's results before that time.
+pub const ENDED_SUFFIX: &str = "/ended";
+
+/// A value of exactly this size continues under the [`part_key`] with the next number.
+pub const PART_BYTES: usize = 4 << 20;
+
+/// The key of a part of an entry. Part 0 has the entry's own key.
+pub fn part_key(key: &[u8], number: usize) -> Cow<'_, [u8]> {
+    match number {
+        0 => key.into(),
+        _ => [format!("/part/{number}/").as_bytes(), key].concat().into(),
+    }
+}
+
+/// The entry's key and the number in a [`part_key`].
+pub fn split_part(key: &[u8]) -> (&[u8], usize) {
+    let parse = || {
+        let (number, entry) = split(key.strip_prefix(b"/part/")?, b'/')?;
+        Some((entry, str::from_utf8(number).ok()?.parse().ok()?))
+    };
+    parse().unwrap_or((key, 0))
+}
 
 /// What a record of a state log belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,11 +71,8 @@ pub fn entry<'a>(plan: &'a Plan, key: &[u8]) -> Option<(&'a StepState, Option<Ve
     Some((state, second_of_pair(key?)))
 }
 
-fn split_step(mut key: &[u8]) -> Option<(&[u8], &[u8])> {
-    if let Some(numbered) = key.strip_prefix(b"/part/") {
-        key = split(numbered, b'/')?.1;
-    }
-    split(key, b'/')
+fn split_step(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    split(split_part(key).0, b'/')
 }
 
 fn split(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
@@ -93,7 +117,7 @@ mod tests {
             (r"new/1/x\,y,z", key("z")),
             (r"new/1/7,\N", Some(Owner::Key(None))),
             (r"/part/2/new/1/7,a", key("a")),
-            (r"/watermarks/topic", Some(Owner::Task)),
+            (r"/marks/topic", Some(Owner::Task)),
             (r"old/0/a", None),
         ] {
             assert_eq!(owner(&plan, stored.as_bytes()), expected, "{stored}");

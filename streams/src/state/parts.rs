@@ -4,12 +4,12 @@
 
 use std::borrow::Cow;
 
+use highwater_streams_plan::state_log::{PART_BYTES, part_key};
+
 use super::Store;
 use crate::BoxError;
 use crate::error::Result;
 use crate::task::StateLog;
-
-const PART_BYTES: usize = 4 << 20;
 
 /// Replaces or deletes a value that had `old_bytes`.
 pub(super) fn write(
@@ -38,11 +38,4 @@ pub(super) fn complete<'a>(store: &Store, key: &[u8], first: &'a [u8]) -> Result
         parts += 1;
     }
     Ok(value)
-}
-
-fn part_key(key: &[u8], number: usize) -> Cow<'_, [u8]> {
-    match number {
-        0 => key.into(),
-        _ => [format!("/part/{number}/").as_bytes(), key].concat().into(),
-    }
 }

@@ -10,9 +10,12 @@ use bytes::Bytes;
 use highwater_streams::{
     App, Key, Pattern, Session, Sliding, Stream, TestDriver, Time, Topic, Tumbling, Within,
 };
+use highwater_streams_plan::held;
 use highwater_streams_plan::progress::{self, Metadata};
 use highwater_streams_plan::state_log::{self, Owner};
-use highwater_streams_plan::{Plan, Stage, StepState, moved_format, task_key, task_of_key, topics};
+use highwater_streams_plan::{
+    Plan, Stage, StepState, VERSION, moved_format, task_key, task_of_key, topics,
+};
 use uuid::Uuid;
 
 use crate::parts;
@@ -143,6 +146,10 @@ pub(crate) fn streams_key(input: &[u8]) -> bool {
         assert_eq!(owner, Some(Owner::Key(second.map(Vec::from))));
     });
     let owner = state_log::owner(&plan(), input);
+    // A rescaling must not place a sorter's entry as if it were that of one key.
+    if held::Entry::parse(state_log::split_part(input).0).is_some() {
+        assert_eq!(owner, Some(Owner::Task));
+    }
     let plan = serde_json::from_slice::<Plan>(input).map(|plan| check_plan(&plan));
     keys.contains(&true) || pair.is_some() || owner.is_some() || plan.is_ok()
 }
@@ -182,6 +189,7 @@ fn plan() -> Plan {
         ..Stage::default()
     };
     Plan {
+        version: VERSION,
         stages: vec![stage],
         state: [("step".to_owned(), state)].into(),
         ..Plan::default()
@@ -200,6 +208,8 @@ pub(crate) fn key_seeds() -> Vec<Vec<u8>> {
         written(&(Uuid::from_u128(7), true)),
         written(&(None::<String>, Time::from_millis(5), inner)),
         b"/part/1/step/1/a,b".to_vec(),
+        b"/part/1//held/step/7".to_vec(),
+        b"/released/step".to_vec(),
         serde_json::to_vec(&plan()).expect("JSON"),
     ]
 }
@@ -235,6 +245,7 @@ pub(crate) fn metadata_seeds() -> Vec<Vec<u8>> {
         "task/count/3",
         "shop-watermarks.orders.eu",
         "\0\x02\x01\x02\x03\x04value",
+        "\x02\x04\x06\x01\x02\x07\0\x01\x09\x01\x02\x03\x04value",
     ];
     Vec::from(seeds.map(Vec::from))
 }

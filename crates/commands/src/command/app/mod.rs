@@ -5,6 +5,7 @@ mod copies;
 mod dead_reader;
 mod delete;
 mod describe;
+mod held_events;
 mod letter;
 mod list;
 mod progress;

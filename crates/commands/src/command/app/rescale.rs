@@ -1,7 +1,8 @@
 //! Spreads the state of a savepoint over another number of tasks.
 //!
 //! Each key goes to the partition that murmur2 gives for it. What tasks have stored about each
-//! other is dropped, and [`StageTime`] says at which time they begin.
+//! other is dropped, [`StageTime`] says at which time they begin, and [`HeldEvents`] splits what
+//! waits in sorters.
 //!
 //! Two tasks may have an entry for one key, as if its input grew before the app first read it. That
 //! of the task which got the key's new events must win, so the misplaced ones are written first.
@@ -12,6 +13,7 @@ use highwater_client::partition_of_key;
 use highwater_streams_plan::state_log::{self, HOLDS_KEY, Owner, WATERMARK_KEY};
 use highwater_streams_plan::{Plan, Stage, moved_format, topics};
 
+use super::held_events::{self, HeldEvents};
 use super::savepoint_file::{Binary, Head, SavedRecord};
 use super::stage_time::StageTime;
 
@@ -24,6 +26,7 @@ pub(super) struct Rescaling {
     resized: BTreeSet<String>,
     /// By state log.
     times: BTreeMap<String, StageTime>,
+    held: HeldEvents,
 }
 
 impl Rescaling {
@@ -80,7 +83,15 @@ impl Rescaling {
             tasks,
             resized,
             times,
+            held: HeldEvents::default(),
         })
+    }
+
+    /// Takes each record and the number of its line, before any record is placed.
+    pub(super) fn survey(&mut self, record: &SavedRecord, line: u64) {
+        if self.times.contains_key(&record.topic) {
+            self.held.survey(record, line);
+        }
     }
 
     /// Whether it is an entry that changes its task, and was not where murmur2 puts its key.
@@ -95,8 +106,25 @@ impl Rescaling {
         }
     }
 
+    /// The records to write for a saved one.
+    pub(super) fn place(
+        &mut self,
+        record: SavedRecord,
+        line: u64,
+    ) -> Result<Vec<SavedRecord>, String> {
+        let is_changelog = self.plan.input(&record.topic).is_none();
+        if !is_changelog || !held_events::is_of_sorter(&record) {
+            return Ok(self.place_by_key(record).into_iter().collect());
+        }
+        if !self.resized.contains(&record.topic) {
+            return Ok(vec![record]);
+        }
+        let spread = self.held.spread(&record, line, self.tasks);
+        spread.map_err(|error| format!("the held events in line {line} are unreadable: {error}"))
+    }
+
     /// The record in its new partition, unless it is dropped.
-    pub(super) fn place(&mut self, mut record: SavedRecord) -> Option<SavedRecord> {
+    fn place_by_key(&mut self, mut record: SavedRecord) -> Option<SavedRecord> {
         let [key, value] = [&record.key, &record.value].map(|it| it.as_ref().map(|it| &it.0[..]));
         let is_resized = self.resized.contains(&record.topic);
         let owner = if self.plan.input(&record.topic).is_some() {
@@ -115,7 +143,7 @@ impl Rescaling {
             }
         };
         if is_resized {
-            record.partition = owner.map_or(0, |key| partition_of_key(&key, self.tasks));
+            record.partition = task_of(owner.as_deref(), self.tasks);
         }
         Some(record)
     }
@@ -142,6 +170,11 @@ impl Rescaling {
         }
         records
     }
+}
+
+/// The task that gets the events with a key. The first gets those with the null key.
+pub(super) fn task_of(key: Option<&[u8]>, tasks: u32) -> u32 {
+    key.map_or(0, |key| partition_of_key(key, tasks))
 }
 
 /// Whether a stage has yet to get the moved topic that an earlier restore calls for, and would not

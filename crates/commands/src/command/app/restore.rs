@@ -1,6 +1,7 @@
 //! `highwater app restore`
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -77,7 +78,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     })?;
     let (mut written, mut has_misplaced) = (BTreeSet::new(), false);
     while let Some(record) = file.record().map_err(unreadable)? {
-        has_misplaced |= rescaling.iter().any(|it| it.is_misplaced(&record));
+        if let Some(rescaling) = &mut rescaling {
+            has_misplaced |= rescaling.is_misplaced(&record);
+            rescaling.survey(&record, file.line_number());
+        }
         written.insert(record.topic);
     }
     check_names(&head, written, &options.app).map_err(|why| Failure::new(&what, why))?;
@@ -105,13 +109,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     warn_of_dead_records(&client.admin(), app.as_ref(), &head, &mut warnings).await;
     for misplaced in [true, false].into_iter().skip(usize::from(!has_misplaced)) {
         let (_, mut file) = Reader::open(path).map_err(unreadable)?;
-        while let Some(record) = file.record().map_err(unreadable)? {
-            let record = match &mut rescaling {
-                Some(rescaling) if rescaling.is_misplaced(&record) != misplaced => None,
-                Some(rescaling) => rescaling.place(record),
-                None => Some(record),
-            };
-            send(&producer, record).await.map_err(failure)?;
+        while let Some(records) =
+            next_records(&mut file, rescaling.as_mut(), misplaced).map_err(unreadable)?
+        {
+            send(&producer, records).await.map_err(failure)?;
         }
     }
     if let Some(rescaling) = rescaling {
@@ -126,6 +127,27 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         || format!("restored app {}\n", head.app),
         || json!({ "app": head.app, "stages": head.plan.stages }),
     )
+}
+
+/// The records to write for the next one in the file, or `None` at its end. A rescaling writes
+/// either the `misplaced` entries or the others in one reading.
+fn next_records(
+    file: &mut Reader,
+    rescaling: Option<&mut Rescaling>,
+    misplaced: bool,
+) -> io::Result<Option<Vec<SavedRecord>>> {
+    let Some(record) = file.record()? else {
+        return Ok(None);
+    };
+    let records = match rescaling {
+        Some(rescaling) if rescaling.is_misplaced(&record) != misplaced => Vec::new(),
+        Some(rescaling) => {
+            let placed = rescaling.place(record, file.line_number());
+            placed.map_err(io::Error::other)?
+        }
+        None => vec![record],
+    };
+    Ok(Some(records))
 }
 
 /// The app, unless it was deleted, and where it is to read its inputs.

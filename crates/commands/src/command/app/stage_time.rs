@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_proto::CollectTree as _;
 use highwater_streams_plan::Plan;
 use highwater_streams_plan::progress::Metadata;
-use highwater_streams_plan::state_log::{HOLDS_KEY, WATERMARK_KEY};
+use highwater_streams_plan::state_log::{ENDED_SUFFIX, HOLDS_KEY, WATERMARK_KEY};
 
 use super::savepoint_file::SavedOffset;
 
@@ -101,14 +101,30 @@ impl StageTime {
     /// The keys and values for the state log of each new task.
     pub(super) fn entries(&self) -> Vec<(&'static [u8], Vec<u8>)> {
         let lowest = self.lowest();
-        if lowest == i64::MIN || self.stored.is_empty() {
-            return Vec::new();
+        let mut entries = Vec::new();
+        let mut holds = self.greatest_ends();
+        if lowest > i64::MIN && !self.stored.is_empty() {
+            entries.push((WATERMARK_KEY, lowest.to_string().into()));
+            holds.extend(self.lowest_holds());
         }
-        let holds = postcard::to_stdvec(&self.lowest_holds()).expect("a list of names and times");
-        vec![
-            (WATERMARK_KEY, lowest.to_string().into()),
-            (HOLDS_KEY, holds),
-        ]
+        if !holds.is_empty() {
+            let holds = postcard::to_stdvec(&holds).expect("a list of names and times");
+            entries.push((HOLDS_KEY, holds));
+        }
+        entries
+    }
+
+    /// For each operator, the greatest time up to which a bounded run has closed results in any
+    /// task. With a lower one, a new task could give a closed result a second time.
+    fn greatest_ends(&self) -> Holds {
+        let mut ends = BTreeMap::new();
+        for (name, time) in self.holds.values().flatten() {
+            if name.ends_with(ENDED_SUFFIX) {
+                let greatest = ends.entry(name.clone()).or_insert(*time);
+                *greatest = (*greatest).max(*time);
+            }
+        }
+        ends.into_iter().collect()
     }
 
     /// A task with state that lacks a step's hold has handed on nothing there. One without state
@@ -122,11 +138,9 @@ impl StageTime {
             let mut holds = self.holds.get(task)?.iter();
             holds.find_map(|(own, time)| (own == name).then_some(*time))
         };
-        let names: BTreeSet<_> = self
-            .holds
-            .values()
-            .flatten()
-            .map(|(name, _)| name)
+        let names = self.holds.values().flatten().map(|(name, _)| name);
+        let names: BTreeSet<_> = names
+            .filter(|name| !name.ends_with(ENDED_SUFFIX))
             .collect_tree();
         let lowest = |name: &String| {
             let times = self.stored.keys().map(|task| hold(task, name));
@@ -228,6 +242,21 @@ mod tests {
             time.read(task, HOLDS_KEY, Some(&value));
         }
         assert_eq!(time.lowest_holds(), [("all".to_owned(), 40)]);
+    }
+
+    #[test]
+    fn results_stay_closed_as_far_as_any_task_has_closed_them() {
+        // The second time has a task without a watermark.
+        for mut time in [time(None, &["70", "50"], &[]), time(None, &["70"], &[])] {
+            let first = vec![("all/ended", 90_i64), ("one/ended", 80)];
+            let second = vec![("all/ended", 95)];
+            for (task, holds) in [(0, first), (1, second)] {
+                time.read(task, HOLDS_KEY, Some(&postcard::to_stdvec(&holds).unwrap()));
+            }
+            let (_, holds) = time.entries().pop().unwrap();
+            let holds: Vec<(&str, i64)> = postcard::from_bytes(&holds).unwrap();
+            assert_eq!(holds, [("all/ended", 95), ("one/ended", 80)]);
+        }
     }
 
     #[test]
