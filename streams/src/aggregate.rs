@@ -8,6 +8,7 @@
 //! let summary = (count(), mean(|reading: &Reading| reading.celsius));
 //! ```
 
+use std::any::TypeId;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, SubAssign};
@@ -31,6 +32,12 @@ pub trait Aggregate<V>: Send + Sync + 'static {
     fn merge(&self, state: &mut Self::State, later: Self::State);
     /// The result. It is only asked of a state that holds at least one value.
     fn finish(&self, state: &Self::State) -> Self::Output;
+
+    /// Whether the result is the same for any order of the values. If so, events need not wait for
+    /// their turn. False unless overridden, which is always safe.
+    fn commutes(&self) -> bool {
+        false
+    }
 
     /// False if `finish` has nothing to give for the state.
     #[doc(hidden)]
@@ -57,6 +64,12 @@ pub trait Retract<V>: Aggregate<V> {
     /// Removes a value that was inserted.
     fn remove(&self, state: &mut Self::State, value: &V);
 
+    /// Like [`Aggregate::commutes`] in `regroup`, which keeps sums of floats exact.
+    #[doc(hidden)]
+    fn commutes_with_exact_sums(&self) -> bool {
+        self.commutes()
+    }
+
     /// Visits the sums of floats in a state, always the same ones. `regroup` keeps them exact.
     #[doc(hidden)]
     fn visit_float_sums(&self, _state: &mut Self::State, _visit: &mut VisitSum<'_, V>) {}
@@ -82,6 +95,9 @@ impl<V> Aggregate<V> for Count {
     }
     fn merge(&self, state: &mut u64, later: u64) {
         *state = state.saturating_add(later);
+    }
+    fn commutes(&self) -> bool {
+        true
     }
     fn finish(&self, state: &u64) -> u64 {
         *state
@@ -160,6 +176,16 @@ pub fn sum<V, N, F: Fn(&V) -> N>(number: F) -> Sum<F> {
 /// See [`sum`].
 pub struct Sum<F>(F);
 
+/// A sum of floats rounds differently in another order, and that of any other type is unknown.
+fn is_integer<N: 'static>() -> bool {
+    macro_rules! is_one_of {
+        ($($integer:ty),*) => { $(TypeId::of::<N>() == TypeId::of::<$integer>())||* };
+    }
+    is_one_of!(
+        u8, u16, u32, u64, u128, usize, i8, i16, i32, i64, i128, isize
+    )
+}
+
 impl<V, N, F> Aggregate<V> for Sum<F>
 where
     N: Value + Stored + Default + AddAssign,
@@ -177,6 +203,9 @@ where
     fn merge(&self, state: &mut N, later: N) {
         *state += later;
     }
+    fn commutes(&self) -> bool {
+        is_integer::<N>()
+    }
     fn finish(&self, state: &N) -> N {
         state.clone()
     }
@@ -189,6 +218,9 @@ where
 {
     fn remove(&self, state: &mut N, value: &V) {
         *state -= self.0(value);
+    }
+    fn commutes_with_exact_sums(&self) -> bool {
+        is_integer::<N>() || as_float(&mut N::default()).is_some()
     }
     fn visit_float_sums(&self, state: &mut N, visit: &mut VisitSum<'_, V>) {
         let term = |value: &V| as_float(&mut self.0(value)).map_or(0.0, |term| term.get());
@@ -247,6 +279,9 @@ where
             *state = Some(new);
         }
     }
+    fn commutes(&self) -> bool {
+        true
+    }
     fn finish(&self, state: &Option<N>) -> N {
         state.clone().expect("the state holds a value")
     }
@@ -284,6 +319,9 @@ impl<V, F: Fn(&V) -> f64 + Send + Sync + 'static> Aggregate<V> for Mean<F> {
 impl<V, F: Fn(&V) -> f64 + Send + Sync + 'static> Retract<V> for Mean<F> {
     fn remove(&self, state: &mut Self::State, value: &V) {
         *state = (state.0 - self.0(value), state.1 - 1);
+    }
+    fn commutes_with_exact_sums(&self) -> bool {
+        true
     }
     fn visit_float_sums(&self, (sum, _): &mut Self::State, visit: &mut VisitSum<'_, V>) {
         visit(sum, &self.0);
@@ -403,6 +441,9 @@ impl<V, T: Stored + Ord, F: Fn(&V) -> T + Send + Sync + 'static> Aggregate<V> fo
             *state.entry(thing).or_default() += count;
         }
     }
+    fn commutes(&self) -> bool {
+        true
+    }
     fn finish(&self, state: &Self::State) -> u64 {
         state.len() as u64
     }
@@ -468,6 +509,9 @@ macro_rules! tuple_aggregate {
             fn finish(&self, state: &Self::State) -> Self::Output {
                 ($(self.$index.finish(&state.$index),)*)
             }
+            fn commutes(&self) -> bool {
+                $(self.$index.commutes())&&*
+            }
             fn has_result(&self, state: &Self::State) -> bool {
                 $(self.$index.has_result(&state.$index))&&*
             }
@@ -479,6 +523,9 @@ macro_rules! tuple_aggregate {
             }
             fn remove(&self, state: &mut Self::State, value: &V) {
                 $(self.$index.remove(&mut state.$index, value);)*
+            }
+            fn commutes_with_exact_sums(&self) -> bool {
+                $(self.$index.commutes_with_exact_sums())&&*
             }
             fn visit_float_sums(&self, state: &mut Self::State, visit: &mut VisitSum<'_, V>) {
                 $(self.$index.visit_float_sums(&mut state.$index, visit);)*

@@ -4,6 +4,8 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 
+use crate::Time;
+
 /// The error of a codec or a key.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -71,6 +73,38 @@ pub enum Error {
         step: String,
         /// What failed.
         cause: String,
+    },
+
+    /// An event belongs to a result that an earlier [`App::run_to_end`](crate::App::run_to_end) has
+    /// given as final.
+    #[error(
+        "operator `{operator}` has got an event of {time}, but an earlier `run_to_end` has closed \
+         its results up to {closed_until}. A job that runs again must use `App::catch_up`, which \
+         leaves results open. To compute them again, run `highwater app reset` or restore a \
+         savepoint. To go on and treat such events as late, set `App::allow_late_after_end`"
+    )]
+    Closed {
+        /// The operator's name.
+        operator: String,
+        /// The event's time.
+        time: Time,
+        /// Events before this time are refused.
+        closed_until: Time,
+    },
+
+    /// A record is not in the partition that murmur2 gives for its key.
+    #[error(
+        "the record at offset {offset} of {topic}/{partition} is not in the partition that murmur2 \
+         gives for its key, so joins and counts by key would be wrong. `Topic::repartition` moves \
+         such records"
+    )]
+    Misplaced {
+        /// The topic.
+        topic: String,
+        /// The partition.
+        partition: u32,
+        /// The record's offset.
+        offset: u64,
     },
 
     /// Records were deleted before the app read them.

@@ -22,7 +22,7 @@
 //! let test = app.test();
 //! test.input(&views).send("/home".into(), "ann".into(), at("10:00:10"));
 //! test.input(&views).send("/home".into(), "bob".into(), at("10:00:50"));
-//! test.advance_clock(Duration::from_mins(1));
+//! test.finish();
 //! assert_eq!(test.output(&counts).take()[0].1.value, 2);
 //! ```
 

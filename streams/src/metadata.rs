@@ -1,9 +1,11 @@
 //! What a record says about an event besides its key and value.
 
-use highwater_proto::batch::Header;
+use highwater_proto::batch::{Header, Record};
+use highwater_streams_plan::headers;
 use serde::{Deserialize, Serialize};
 
 use crate::Time;
+use crate::task::MAX_HEADERS;
 
 /// See [`Stream::map_with_metadata`](crate::Stream::map_with_metadata).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,6 +95,35 @@ pub(crate) struct Carried {
 pub(crate) type StoredCarried = (Option<Place>, Vec<(String, Option<Vec<u8>>)>);
 
 impl Carried {
+    /// The headers of a record, and its place if `with_place`. `topic` is `None` for a record of a
+    /// repartition topic, which has the place of its own cause in a header.
+    pub(crate) fn of_record(
+        record: &Record,
+        topic: Option<&str>,
+        partition: u32,
+        with_place: bool,
+    ) -> Self {
+        let place = match topic {
+            _ if !with_place => None,
+            Some(topic) => Some(Place {
+                topic: topic.to_owned(),
+                partition,
+                offset: record.offset.0,
+            }),
+            None => {
+                let found = record.headers.iter().find(|it| it.key == headers::PLACE);
+                found.and_then(|header| Place::parse(&header.value?))
+            }
+        };
+        let own = record.headers.iter();
+        let own = own.filter(|header| !header.key.starts_with(headers::PREFIX));
+        Self {
+            place,
+            // That is too many to write already, so the rest need no memory.
+            headers: own.take(MAX_HEADERS + 1).collect(),
+        }
+    }
+
     /// `None` if there is nothing to keep.
     pub(crate) fn into_stored(self) -> Option<StoredCarried> {
         let headers = self.headers.into_iter();

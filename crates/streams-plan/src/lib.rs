@@ -387,7 +387,10 @@ pub struct TaskWatermark {
     pub partition: u32,
     /// Its watermark at the output, in milliseconds since 1970.
     pub watermark_ms: i64,
-    /// Its inputs are idle. That holds for a few seconds, so an idle task repeats it.
+    /// The stream time up to which it has processed its input. Plans of version 1 have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub frontier_ms: Option<i64>,
+    /// Only plans of version 1 set this, for a task whose inputs were idle. Readers ignore it.
     pub is_idle: bool,
 }
 

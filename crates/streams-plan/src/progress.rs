@@ -7,6 +7,8 @@
 //! Any of these words may follow. A reader skips those that it does not know.
 //!
 //! ```text
+//! s<ms>                          the partition's stream time: its greatest event time
+//! r<ms>                          the later stream time that the clock or its writers imply
 //! d<ms>                          the delay of a live partition
 //! loading                        old events are being written to it
 //! h<ms>                          the clock when the last such event was
@@ -24,6 +26,10 @@ pub struct Metadata {
     pub task_watermark_ms: i64,
     /// The partition's watermark.
     pub watermark_ms: i64,
+    /// The greatest event time in the partition.
+    pub stream_time_ms: i64,
+    /// A later stream time that the clock or the partition's writers imply.
+    pub reached_ms: i64,
     /// If the partition is live, how far its events are behind the clock.
     pub delay_ms: Option<u64>,
     /// Old events are being written to it.
@@ -53,6 +59,8 @@ impl Metadata {
     pub const NOTHING: Self = Self {
         task_watermark_ms: i64::MIN,
         watermark_ms: i64::MIN,
+        stream_time_ms: i64::MIN,
+        reached_ms: i64::MIN,
         delay_ms: None,
         is_loading: false,
         loaded_at_ms: i64::MIN,
@@ -72,6 +80,8 @@ impl Metadata {
         for word in words {
             match word.split_at_checked(1)? {
                 ("d", ms) => all.delay_ms = Some(ms.parse().ok()?),
+                ("s", ms) => all.stream_time_ms = ms.parse().ok()?,
+                ("r", ms) => all.reached_ms = ms.parse().ok()?,
                 ("h", ms) => all.loaded_at_ms = ms.parse().ok()?,
                 ("e", epoch) => all.epoch = epoch.parse().ok()?,
                 ("f", place) => {
@@ -96,6 +106,12 @@ impl fmt::Display for Metadata {
             Some(ms) => write!(f, " true d{ms}")?,
             None if self.is_loading => f.write_str(" false loading")?,
             None => f.write_str(" false")?,
+        }
+        if self.stream_time_ms > i64::MIN {
+            write!(f, " s{}", self.stream_time_ms)?;
+        }
+        if self.reached_ms > i64::MIN {
+            write!(f, " r{}", self.reached_ms)?;
         }
         if self.loaded_at_ms > i64::MIN {
             write!(f, " h{}", self.loaded_at_ms)?;

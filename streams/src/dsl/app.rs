@@ -15,8 +15,8 @@ use crate::{
 
 /// What happens to a record that cannot be decoded, or for which a function fails or panics.
 ///
-/// Some events have no record: results of windows, matches, changes of a table, and events that
-/// wait for the watermark. If a function fails for one of them, the app always ends with
+/// Some events have no record: results of windows, matches and changes of a table.
+/// If a function fails for one of them, the app always ends with
 /// [`Error::Step`], and the corrected program gets the event again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnUnreadable {
@@ -112,6 +112,13 @@ impl App {
     /// `highwater.app.replayed`.
     pub fn max_dead_per_thousand(mut self, records: usize) -> Self {
         self.settings.tolerance.max_dead_per_thousand = records;
+        self
+    }
+
+    /// Treats an event as late if an earlier [`App::run_to_end`] has closed its result. Unless set,
+    /// such an event ends the app with [`Error::Closed`].
+    pub fn allow_late_after_end(mut self) -> Self {
+        self.settings.tolerance.allows_late_after_end = true;
         self
     }
 
@@ -214,15 +221,24 @@ impl App {
         runtime::start(client, self.take_graph(), self.settings, Until::Stopped).await
     }
 
-    /// Processes the records that exist now, then closes all windows, fires all timers and returns.
-    /// No other copy of the app may be running.
+    /// Processes the records that exist now and returns. Windows, joins and timers stay open for
+    /// the next run, as after a stop. So a job that runs each night gives the same results as an
+    /// app that runs all the time. No other instance of the app may be running.
+    pub async fn catch_up(self, brokers: &str) -> Result<Summary, Error> {
+        let client = self.settings.connect(brokers).await?;
+        self.catch_up_on(&client).await
+    }
+
+    /// Like [`App::catch_up`], with a client that is already connected.
+    pub async fn catch_up_on(self, client: &Client) -> Result<Summary, Error> {
+        self.run_bounded(client, Until::CaughtUp).await
+    }
+
+    /// Like [`App::catch_up`] for input that is complete: it then also closes all windows and fires
+    /// all timers. Rows expire only up to the newest time of the input.
     ///
-    /// A later run continues with the same tables, at the watermark of the slowest partition. Rows
-    /// have expired only up to that, unless the topic has [`Topic::idle_after`]. If the run has
-    /// events for a window that was closed early in this way, that window gives a second result for
-    /// them. No event waits for that run: joins of streams, patterns and `sort_by_time` do not
-    /// connect the events of two runs, and a lookup in a versioned table takes the rows that are
-    /// there.
+    /// A later run continues with the same tables. If it meets an event for a result that was
+    /// closed in this way, it ends with [`Error::Closed`] before it commits that event.
     pub async fn run_to_end(self, brokers: &str) -> Result<Summary, Error> {
         let client = self.settings.connect(brokers).await?;
         self.run_to_end_on(&client).await
@@ -230,8 +246,11 @@ impl App {
 
     /// Like [`App::run_to_end`], with a client that is already connected.
     pub async fn run_to_end_on(self, client: &Client) -> Result<Summary, Error> {
-        let mut running =
-            runtime::start(client, self.take_graph(), self.settings, Until::EndOfInput).await?;
+        self.run_bounded(client, Until::EndOfInput).await
+    }
+
+    async fn run_bounded(self, client: &Client, until: Until) -> Result<Summary, Error> {
+        let mut running = runtime::start(client, self.take_graph(), self.settings, until).await?;
         running.wait().await?;
         running.stop().await
     }

@@ -33,6 +33,7 @@ impl<K: Key, L: Value, R: Value> Join<K, L, R> {
         &self,
         combine: impl Fn(&L, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Stream<K, W> {
+        self.use_unmatched();
         self.0.finish("left", move |_, (left, right)| {
             Some(combine(&left?, right.as_ref()))
         })
@@ -43,17 +44,22 @@ impl<K: Key, L: Value, R: Value> Join<K, L, R> {
         &self,
         combine: impl Fn(Option<&L>, Option<&R>) -> W + Send + Sync + 'static,
     ) -> Stream<K, W> {
+        self.use_unmatched();
         self.0.finish("outer", move |_, (left, right)| {
             Some(combine(left.as_ref(), right.as_ref()))
         })
     }
 
-    /// The left events that were older than the watermark less the grace period.
+    fn use_unmatched(&self) {
+        self.0.graph.lock().nodes[self.0.subject].emits_unmatched = true;
+    }
+
+    /// The left events that were older than their own watermark less the grace period.
     pub fn late_left(&self) -> Stream<K, Late<L>> {
         self.0.output(LATE)
     }
 
-    /// The right events that were older than the watermark less the grace period.
+    /// The right events that were older than their own watermark less the grace period.
     pub fn late_right(&self) -> Stream<K, Late<R>> {
         self.0.output(LATE_RIGHT)
     }

@@ -4,15 +4,14 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_streams_plan::LATEST;
-
 use super::{Found, Join, Stream, Table, Windowing};
 use crate::aggregate::{Fold, reduce};
 use crate::steps::{
-    calls, expiry, fold, join, lookup, pattern, process, reorder, stateless, versioned, window,
+    calls, deduplicate, fold, join, latest, lookup, pattern, process, sort_by_time, stateless,
+    versioned, window,
 };
-use crate::task::Event;
-use crate::topology::Rows;
+use crate::topic::pattern::is_pattern;
+use crate::topology::{Node, Rows};
 use crate::{Aggregate, Calls, Failed, Key, Pattern, Process, Stored, Value, Windows, Within};
 
 /// Steps that may have to repartition or store the values.
@@ -25,12 +24,9 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
     }
 
     pub(super) fn latest_of<W: Value>(&self, row: fn(V) -> Option<W>) -> Table<K, W> {
-        // Keyed, so that one task decides which value of a key is the last.
-        let node = stateless::node(LATEST, vec![self.movable(false)], move |pass| {
-            let call = |_: &Event<K, ()>, value: V| Ok(Some(row(value)));
-            stateless::each(pass, call, Event::with)
-        });
-        Table::new(self.add(node.keyed().with_rows(Rows::Passes)))
+        let input = self.movable(false);
+        let by_time = mixes_logs(&self.graph.lock().nodes, input.from.node);
+        Table::new(self.add(latest::node::<K, V, W>(input, by_time, row)))
     }
 
     /// The values of each key, combined by a function. See [`reduce`].
@@ -48,19 +44,19 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
     }
 
     /// Drops an event if one of its key has passed that is less than `span` older or newer. So of
-    /// duplicates the first to arrive is kept. To go by an id in the value, make that the key.
+    /// duplicates the first is kept. To go by an id in the value, make that the key.
     pub fn deduplicate(&self, span: Duration) -> Self {
-        self.add(expiry::deduplicate::<K, V>(self.movable(false), span))
+        self.add(deduplicate::node::<K, V>(self.movable(false), span))
     }
 
     /// Holds each event until the watermark has passed it, so that events come in the order of
-    /// their times. Those that are behind the watermark already go to the topic `<app>-late`.
+    /// their times. Those that are behind their own watermark go to the topic `<app>-late`.
     pub fn sort_by_time(&self) -> Self {
-        self.add(reorder::node::<K, V>(self.movable(false)))
+        self.add(sort_by_time::node::<K, V>(self.movable(false)))
     }
 
-    /// An aggregate of each `size` events of a key, in the order of their arrival, with the time of
-    /// the last. Fewer events give nothing.
+    /// An aggregate of each `size` events of a key, with the time of the last.
+    /// Fewer events give nothing.
     pub fn window_by_count<A: Aggregate<V>>(
         &self,
         size: u64,
@@ -104,7 +100,9 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
     /// An aggregate of all values of each key.
     pub fn aggregate<A: Aggregate<V>>(&self, aggregate: A) -> Table<K, A::Output> {
         let input = self.movable(false);
-        let node = fold::node::<K, V, V, A, _>("aggregate", input, aggregate, |_, _| fold::Add);
+        let commutes = aggregate.commutes();
+        let node =
+            fold::node::<K, V, V, A, _>("aggregate", input, aggregate, commutes, |_, _| fold::Add);
         Table::new(self.add(node))
     }
 
@@ -132,13 +130,10 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
 
     /// Combines each event with the table's value for its key. A result of `None` drops the event.
     ///
-    /// Of the events and table changes that have arrived, the oldest is handled first, so an event
-    /// does not find a row that is newer. With [`Topic::load_first`](crate::Topic::load_first) it
-    /// does, and so can one that a step such as [`Stream::map_async`] has held. Live events do not
-    /// wait for each other: behind [`Stream::key_by`] an event arrives a commit later, or after a
-    /// takeover, and finds the rows that have come meanwhile. And a backlog reaches a join,
-    /// `regroup` or aggregate behind a moved topic out of order, so its rows are not those of the
-    /// event's time. For results that do not depend on arrival, see [`Table::versioned`].
+    /// An event finds the row after all changes that precede it, when both logs are merged by time.
+    /// Beside a quiet table it waits a second or two for such changes. With
+    /// [`Topic::load_first`](crate::Topic::load_first) it finds the current row instead. To go by
+    /// the event times of changes that are out of order, see [`Table::versioned`].
     pub fn with_table<R: Value + Stored, W: Value>(
         &self,
         table: &Table<K, R>,
@@ -157,6 +152,21 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
     /// Runs code with its own state and timers for each key.
     pub fn process<P: Process<K, V>>(&self, process: P) -> Stream<K, P::Out> {
         self.add(process::node(self.movable(false), process))
+    }
+}
+
+/// Whether the events of one key come out of a node from several partitions or topics, each event
+/// still with its own time. Behind an operator that computes its results, the last one counts.
+fn mixes_logs(nodes: &[Node], index: usize) -> bool {
+    let node = &nodes[index];
+    if let Some(reading) = node.reading() {
+        return is_pattern(&reading.topic.name);
+    }
+    match node.kind.as_str() {
+        "key_by" | "merge" => true,
+        "deduplicate" | "map_async" => mixes_logs(nodes, node.inputs[0].from.node),
+        _ if node.is_keyed && node.rows != Rows::LooksUp => false,
+        _ => mixes_logs(nodes, node.inputs[0].from.node),
     }
 }
 

@@ -9,7 +9,7 @@ use crate::state::Upgrade;
 use crate::steps::{RESULTS, moved, sink, stateless};
 use crate::task::{Event, Pass};
 use crate::topic::pattern::is_pattern;
-use crate::topology::{Edge, Node, Port};
+use crate::topology::{Edge, Node, Ordering, Port};
 use crate::{Key, Metadata, Stored, Time, Topic, Value};
 
 /// Events, each with a key, a value and a time. Any number of steps may use one stream.
@@ -71,7 +71,7 @@ impl<K: Key, V: Value> Stream<K, V> {
     /// event's record, and can read and change its headers.
     ///
     /// An event keeps these through all steps that make it of one record. A pair of a join has
-    /// those of the event that arrived last. Results of windows and patterns and changes of tables
+    /// those of one of its two events. Results of windows and patterns and changes of tables
     /// have none.
     pub fn map_with_metadata<W: Value>(
         &self,
@@ -128,12 +128,7 @@ impl<K: Key, V: Value> Stream<K, V> {
             stateless::each(
                 pass,
                 |event, value| Ok(Some((key(&event.key, &value), value))),
-                |Event { time, origin, .. }, (key, value)| Event {
-                    key,
-                    value,
-                    time,
-                    origin,
-                },
+                |event, (key, value)| event.with_key(key).with(value),
             )
         });
         self.add(Node {
@@ -215,6 +210,23 @@ impl<K: Key, V: Value> Stream<K, V> {
         self.clone()
     }
 
+    /// Lets the operator that made this stream take its input as it arrives. Beside a quiet
+    /// partition it then answers a second or two sooner, but its results can differ from run to run.
+    pub fn in_arrival_order(&self) -> Self {
+        let mut graph = self.graph.lock();
+        let node = &mut graph.nodes[self.subject];
+        node.in_arrival_order = true;
+        if !node.is_keyed || node.ordering == Ordering::ByEventTime {
+            let problem = format!(
+                "`in_arrival_order` must directly follow an operator that works by key and does \
+                 not sort by event time, and follows `{}`",
+                node.name
+            );
+            graph.problems.push(problem);
+        }
+        self.clone()
+    }
+
     /// Writes each event to a topic, which is created if it does not exist. The record has the
     /// event's headers. Its timestamp is the event's time, or the clock's if the topic would refuse
     /// that as too far ahead.
@@ -232,7 +244,8 @@ impl<K: Key, V: Value> Stream<K, V> {
         self.add::<K, V>(sink::chosen(self.edge(), topics, choose));
     }
 
-    /// The last value of each key.
+    /// The last value of each key. Behind [`Stream::key_by`] or [`Stream::merge`], where the events
+    /// of a key have no common log, that is the value with the newest time.
     pub fn latest(&self) -> Table<K, V>
     where
         V: Stored,

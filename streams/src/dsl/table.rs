@@ -8,14 +8,13 @@ use highwater_streams_plan::IN_TIME_ORDER;
 use super::Stream;
 use crate::steps::regroup::{self, Exchange};
 use crate::steps::{expiry, foreign_key, suppress, table_join, versioned};
-use crate::topology::{Edge, Node, Rows};
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Key, Retract, Stored, Topic, Value};
 
 /// The newest value of each key.
 ///
-/// At each commit a table reports the newest value of each changed key, and not every value that
-/// the key had on the way. If a step with state follows without a change of key, it also reports
-/// whenever 4,096 keys have changed.
+/// [`Table::to`] writes the newest value of each changed key at each commit. [`Table::changes`] and
+/// the operators that depend on order get every value that a key has on the way.
 #[derive(Clone)]
 pub struct Table<K, V> {
     pub(super) updates: Stream<K, Option<V>>,
@@ -83,23 +82,35 @@ impl<K: Key, V: Value> Table<K, V> {
         )
     }
 
-    /// The changes as a stream. `None` is a delete.
+    /// Each change as an event. `None` is a delete.
     pub fn changes(&self) -> Stream<K, Option<V>> {
         self.updates
-            .add(suppress::until_commit::<K, V>(self.updates.edge()))
+            .add(suppress::each_change::<K, V>(self.updates.edge()))
     }
 
-    /// Writes the changes to a topic, as [`Stream::to`] does. A delete is a null value. If the app
-    /// creates the topic, that is compacted, unless keys can be null.
+    /// Writes the newest change of each key at each commit, as [`Stream::to`] does. A delete is a
+    /// null value. If the app creates the topic, that is compacted, unless keys can be null.
     pub fn to(&self, topic: &Topic<K, V>) {
         let mut topic = topic.clone();
         topic.settings.is_compacted = K::DECIDES_PARTITION;
-        self.changes().to_with_nulls(&topic);
+        let node = suppress::until_commit::<K, V>(self.updates.edge());
+        let changes: Stream<K, Option<V>> = self.updates.add(node);
+        changes.to_with_nulls(&topic);
     }
 
     /// Lets a step that an upgrade adds begin with history. See [`Stream::from_history`].
     pub fn from_history(&self) -> Self {
         self.updates.from_history();
+        self.clone()
+    }
+
+    /// Lets the operator that made this table take its input as it arrives. See
+    /// [`Stream::in_arrival_order`].
+    pub fn in_arrival_order(&self) -> Self {
+        self.updates.in_arrival_order();
+        for (part, _) in &self.parts {
+            self.updates.graph.lock().nodes[*part].in_arrival_order = true;
+        }
         self.clone()
     }
 
@@ -112,13 +123,12 @@ impl<K: Key, V: Value> Table<K, V> {
         self.clone()
     }
 
-    /// Lets the join or the `regroup` that made this table take its changes in the order of their
-    /// times, so that [`Table::versioned`] behind it has each row that there has been.
+    /// Lets the join or the `regroup` that made this table take its changes by their event times,
+    /// instead of in the order of their logs. Input that is in order does not need it.
     ///
-    /// Changes wait in the step's state until the watermark has passed them, and so do its results.
-    /// One that is behind the watermark is taken at once. The last change of a key in its table
-    /// still wins, and counts from the newest time that the key has had; a few bytes stay for each
-    /// key. A change that has waited has no record to set aside, so a panic for it ends the app.
+    /// Changes wait until the watermark has passed them, and so do the results. One that is behind
+    /// its own watermark is taken at that watermark. The last change of a key in its table still
+    /// wins, and counts from the newest time that the key has had; a few bytes stay for each key.
     ///
     /// Each join and `regroup` of a chain needs the call. An upgrade can add it once the moved
     /// topics of the step's stages are read: the step keeps its state, and its versions are exact
@@ -137,7 +147,13 @@ impl<K: Key, V: Value> Table<K, V> {
         let parts = self.parts.iter().map(|(part, _)| *part);
         for index in parts.chain([self.updates.subject]) {
             let node = &mut graph.nodes[index];
-            (node.in_time_order, node.uses_time) = (true, true);
+            node.in_time_order = true;
+            node.uses_time = true;
+            // The first part of `join_on` or `regroup` only sends changes to those that sort them.
+            if node.can_sort || node.inputs.len() > 1 {
+                node.ordering = Ordering::ByEventTime;
+                node.retimes = true;
+            }
             node.definition = format!("{}{IN_TIME_ORDER}", node.kind);
         }
         drop(graph);
@@ -164,8 +180,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// A table with the keys that both tables have. An unchanged result is not sent again.
     ///
     /// A result has the time of its change, or that of its key's last result if that is newer.
-    /// That time is forgotten once neither table has the key. If a later step goes by time, a
-    /// result is no older than any change of its key that has come before it.
+    /// That time is forgotten once neither table has the key.
     pub fn join<R: Value + Stored, W: Value + PartialEq>(
         &self,
         right: &Table<K, R>,
@@ -193,8 +208,8 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// The result has this table's keys, except where `combine` returns `None`.
     ///
     /// It passes two moved topics, and keeps a few bytes for each key that was ever in this table.
-    /// If a later step goes by time, it does so for `right` too, and a result is at least as new as
-    /// both of its rows.
+    /// If a later operator needs each change, it does so for `right` too, and a result is at least
+    /// as new as both of its rows.
     pub fn join_on<J: Key, R: Value + Stored, W: Value + Stored>(
         &self,
         right: &Table<J, R>,
@@ -223,24 +238,21 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
         }
     }
 
-    /// Deletes a row when the watermark is `time_to_live` past its last change, also from the steps
-    /// that keep the table's rows. In a backlog that can be long after newer events have come.
-    /// [`Stream::with_table`] does not wait for it: an event that is `time_to_live` newer than a
-    /// row does not find it, also after `map`, `filter` and `versioned`. Rows that it has stored
-    /// under a program without the span are found until they are deleted.
+    /// Deletes a row `time_to_live` after its newest change, also from the operators that keep the
+    /// table's rows. An event that is that much newer than a row does not find it with
+    /// [`Stream::with_table`], also after `map`, `filter` and `versioned`. Rows that a lookup has
+    /// stored under a program without the span are found until they are deleted.
     ///
     /// It must come before [`Table::versioned`], not after it.
     ///
     /// Directly after a stream's `count`, `aggregate`, `reduce` or `fold` it deletes their state,
-    /// for all steps that use the table. An event that comes before that goes on with the old
-    /// state. For a key to begin anew after exactly that long without one, put
-    /// [`Stream::sort_by_time`] first. That delays the rows, so look them up as a
-    /// [`Table::versioned`].
+    /// for all operators that use the table. So a key begins anew after that long without an event.
     pub fn expire_after(&self, time_to_live: Duration) -> Self {
         let mut graph = self.updates.graph.lock();
         let node = &mut graph.nodes[self.updates.subject];
         if node.rows == Rows::Aggregates && self.parts.is_empty() {
             node.uses_time = true;
+            node.ordering = Ordering::AtFrontier;
             let differs = *node.time_to_live.get_or_insert(time_to_live) != time_to_live;
             drop(graph);
             let problem = "an aggregate has `expire_after` with two spans, and only one state: \
@@ -251,7 +263,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
         drop(graph);
         let problem = || "a versioned table cannot have `expire_after`: put that first".to_owned();
         (self.updates.graph).refuse(self.versions.is_some().then(problem));
-        let node = expiry::rows::<K, V>(self.updates.movable(true), time_to_live);
+        let node = expiry::node::<K, V>(self.updates.movable(true), time_to_live);
         Self::new(self.updates.add(node))
     }
 
@@ -265,11 +277,6 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// stems from an event that is out of order, it counts from the newest time of its key. That
     /// holds through `changes` and `latest` too, up to a new key, a `merge` or a step that goes by
     /// time.
-    ///
-    /// Joins, `regroup` and aggregates handle changes as they arrive, which need not be the order
-    /// of their times. A key's last row is exact, but earlier versions can be missing or late. For
-    /// all of them, give a join or `regroup` [`Table::in_time_order`], and put
-    /// [`Stream::sort_by_time`] before the aggregate of a stream.
     pub fn versioned(&self, history: Duration) -> Self {
         let last_wins = is_computed(&self.updates.graph.lock().nodes, &self.updates.edge());
         let newest = self.updates.add(versioned::table::<K, V>(

@@ -43,7 +43,11 @@ impl<K: Key, V: Value + Stored> Windowing<K, V> {
         if !is_first {
             return self.late.add(node);
         }
-        self.late.graph.lock().nodes[self.late.subject].work = node.work;
+        let mut graph = self.late.graph.lock();
+        let placeholder = &mut graph.nodes[self.late.subject];
+        placeholder.work = node.work;
+        placeholder.ordering = node.ordering;
+        drop(graph);
         self.late.output(RESULTS)
     }
 

@@ -1,12 +1,14 @@
 //! Runs an app to the end of its input.
 //!
-//! Ending time closes all windows, which must not happen to an app that runs elsewhere. So this
-//! copy begins only when it has all tasks. A topic gets its end when its writers have finished.
+//! A task follows the others to their last positions, and `run_to_end` then closes all windows.
+//! Neither must happen to an app that runs elsewhere, so this instance begins only when it has all
+//! tasks. A topic gets its end when its writers have finished.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_client::GroupMember;
+use highwater_client::{GroupMember, TopicPartition};
 
 use super::assignment::Assignment;
 use super::partition_of;
@@ -38,12 +40,13 @@ pub(super) async fn run(
     member: &mut GroupMember,
     assignment: &mut Assignment<'_>,
 ) -> Result<End> {
-    set_ends(session).await?;
+    let mut bounded = BTreeSet::new();
+    set_ends(session, &mut bounded).await?;
     for task in assignment.tasks_to_start() {
         assignment.start(task).await;
     }
     let finishing = async {
-        while !set_ends(session).await? {
+        while !set_ends(session, &mut bounded).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(End::Stopped)
@@ -63,11 +66,14 @@ pub(super) async fn run(
 }
 
 fn not_alone() -> Error {
-    Error::Invalid("`run_to_end` needs all tasks, and another copy has some. Stop it first".into())
+    let problem = "`catch_up` and `run_to_end` need all tasks, and another instance has some. Stop \
+                   that instance first";
+    Error::Invalid(problem.into())
 }
 
-/// Returns whether all tasks have finished.
-async fn set_ends(session: &Session) -> Result<bool> {
+/// Returns whether all tasks have finished. `bounded` has the partitions that this session has given
+/// an end. One that an earlier session has ended keeps that end.
+async fn set_ends(session: &Session, bounded: &mut BTreeSet<TopicPartition>) -> Result<bool> {
     let (instance, plan) = (&session.instance, session.plan());
     let unfinished = plan
         .tasks()
@@ -77,18 +83,32 @@ async fn set_ends(session: &Session) -> Result<bool> {
         plan.writers_of(topic)
             .all(|stage| !unfinished.contains(&stage))
     };
-    for task in Vec::from_iter(plan.tasks()) {
+    let mut ends = Vec::new();
+    for task in plan.tasks().collect::<Vec<_>>() {
         for topic in session.topics_of(task) {
             let partition = partition_of(&topic, task.partition);
-            if !instance.board().ends.contains_key(&partition) && is_complete(&topic) {
-                let end = instance
-                    .client
-                    .admin()
-                    .high_watermark(&topic, task.partition)
-                    .await?;
-                instance.board().ends.insert(partition, end.0);
+            if bounded.contains(&partition) || !is_complete(&topic) {
+                continue;
             }
+            let known = instance.board().ends.get(&partition).copied();
+            let end = match known {
+                Some(end) => end,
+                None => {
+                    let admin = instance.client.admin();
+                    admin.high_watermark(&topic, task.partition).await?.0
+                }
+            };
+            ends.push((partition, end));
         }
+    }
+    // All at once, so that no task takes its own partition for the last one to be read.
+    let mut board = instance.board();
+    for (partition, end) in ends {
+        if !plan.is_moved(&partition.topic) {
+            board.unread.insert(partition.clone());
+        }
+        board.ends.insert(partition.clone(), end);
+        bounded.insert(partition);
     }
     Ok(unfinished.is_empty())
 }

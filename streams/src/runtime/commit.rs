@@ -33,8 +33,6 @@ pub(super) struct Committer {
     plain: Option<Producer>,
     /// The topics that it has created or found when it first wrote to them.
     created: BTreeSet<Arc<str>>,
-    /// The inputs in which keys are misplaced although they have not grown.
-    misplaced: BTreeSet<Arc<str>>,
 }
 
 impl Committer {
@@ -52,7 +50,6 @@ impl Committer {
             lane,
             plain,
             created: BTreeSet::new(),
-            misplaced: BTreeSet::new(),
         })
     }
 
@@ -64,7 +61,6 @@ impl Committer {
         let started = Instant::now();
         let (mut early, mut batches, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
         for (task, commit) in commits {
-            self.check_growth(commit).await?;
             for batch in &commit.output {
                 self.create_if_needed(&batch.topic).await?;
             }
@@ -100,19 +96,6 @@ impl Committer {
         totals.commits += 1;
         totals.commit_time += started.elapsed();
         Ok(state_offsets)
-    }
-
-    /// A key in the wrong partition may be the first sign that its topic has grown.
-    async fn check_growth(&mut self, commit: &Commit) -> Result<()> {
-        let session = &self.session;
-        for topic in commit.counts.misplaced.keys() {
-            if self.misplaced.insert(Arc::clone(topic))
-                && !session.deployment.is_current(&session.instance).await?
-            {
-                return session.give_up_plan().await;
-            }
-        }
-        Ok(())
     }
 
     async fn create_if_needed(&mut self, topic: &Arc<str>) -> Result<()> {

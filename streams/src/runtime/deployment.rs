@@ -94,7 +94,6 @@ impl Deployment {
             .collect();
         let tolerance = instance.settings.tolerance;
         let mut plan = Plan::new(app, &instance.graph, &sizes, &old, tolerance)?;
-        plan.run = uuid::Uuid::new_v4().as_u64_pair().1;
         let mut stored = plan.succeed(&old)?;
         let rerouted = |last| superseded::absence_for_routes([last, &stored], &old);
         if let Some(note) = last.and_then(rerouted) {

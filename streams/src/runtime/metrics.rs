@@ -51,6 +51,9 @@ impl Status {
         page.sample("", "", self.summary.records)?;
         page.family("dead_total", "counter", "Records sent to the dead topic.")?;
         page.sample("", "", self.summary.dead)?;
+        let help = "Events that were written too late to be handled in their order.";
+        page.family("stragglers_total", "counter", help)?;
+        page.sample("", "", self.summary.stragglers)?;
         page.family("late_total", "counter", "Late events.")?;
         for (reason, count) in &self.late {
             page.sample("", &format!(",reason=\"{}\"", reason.as_str()), count)?;

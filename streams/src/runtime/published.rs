@@ -16,10 +16,9 @@ use highwater_streams_plan::{OutputWatermarks, TaskWatermark, topics};
 use super::Instance;
 use super::deployment::Catalog;
 use super::session::Session;
-use crate::Time;
 use crate::error::{Error, Result};
 use crate::task::{TaskId, read_records};
-use crate::time::Mark;
+use crate::time::Published;
 use crate::topology::Plan;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -29,9 +28,8 @@ const RECORDS_PER_KEY: u64 = 1 << 16;
 
 /// What was published last for an output.
 struct Sent {
-    marks: BTreeMap<TaskId, Mark>,
+    marks: BTreeMap<TaskId, Published>,
     ends: Vec<u64>,
-    at: Duration,
 }
 
 pub(super) struct Publisher<'a> {
@@ -82,15 +80,15 @@ impl<'a> Publisher<'a> {
             deployment,
             ..
         } = self.session;
-        let now = instance.now().elapsed;
         let marks = instance.board().output_marks.get(output).cloned();
         let Some(marks) = marks.filter(|marks| !marks.is_empty()) else {
             return Ok(());
         };
-        let is_idle = marks.values().any(|mark| mark.is_idle);
-        let is_known =
-            |sent: &Sent| sent.marks == marks && (!is_idle || now < sent.at + 4 * INTERVAL);
-        if self.sent.get(output).is_some_and(is_known) {
+        if self
+            .sent
+            .get(output)
+            .is_some_and(|sent| sent.marks == marks)
+        {
             return Ok(());
         }
         // A task that has come from another copy may have written before.
@@ -110,7 +108,8 @@ impl<'a> Publisher<'a> {
             stage: deployment.plan.stages[task.stage].name.clone(),
             partition: task.partition,
             watermark_ms: mark.watermark.as_millis(),
-            is_idle: mark.is_idle,
+            frontier_ms: Some(mark.frontier.as_millis()),
+            is_idle: false,
         });
         let record = OutputWatermarks {
             topic_id: id.to_string(),
@@ -126,9 +125,7 @@ impl<'a> Publisher<'a> {
             .producer
             .send(Record::to(&topic).key(&key).value(&json));
         sending.await?.await?;
-        let at = now;
-        self.sent
-            .insert(Arc::clone(output), Sent { marks, ends, at });
+        self.sent.insert(Arc::clone(output), Sent { marks, ends });
         Ok(())
     }
 }
@@ -201,7 +198,7 @@ pub(super) async fn follow_writers(session: &Session) -> Result<Infallible> {
             let mut board = instance.board();
             let log = board.writers.get_mut(input).and_then(|it| it.get_mut(app));
             if let Some((log, read)) = log.zip(read) {
-                log.apply(read, partitions, Time::from_millis(record.timestamp_ms));
+                log.apply(read, partitions);
             }
             Ok(())
         })?;

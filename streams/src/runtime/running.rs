@@ -21,6 +21,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Until {
     Stopped,
+    /// The records that exist at the start are processed.
+    CaughtUp,
+    /// The same, and then all windows are closed.
     EndOfInput,
 }
 

@@ -192,7 +192,7 @@ async fn follow_group(
     member: &mut GroupMember,
     assignment: &mut Assignment<'_>,
 ) -> Result<End> {
-    let is_bounded = session.instance.until == Until::EndOfInput;
+    let is_bounded = session.instance.until != Until::Stopped;
     let joined = match is_bounded {
         true => bounded::await_all_tasks(session, member, assignment).await?,
         false => next_change(member, assignment).await?,

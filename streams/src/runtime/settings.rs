@@ -68,6 +68,7 @@ impl Settings {
             tolerance: Tolerance {
                 on_unreadable: OnUnreadable::Dead,
                 max_dead_per_thousand: 500,
+                allows_late_after_end: false,
             },
             max_call_time: Duration::from_mins(1),
             compression: Compression::None,

@@ -9,7 +9,7 @@ use highwater_streams_plan::{TaskReport, TaskStatus};
 
 use crate::LateReason;
 use crate::task::{Counts, TaskId};
-use crate::time::{Mark, TopicTime, WriterLog};
+use crate::time::{Newest, Published, TopicTime, WriterLog};
 use crate::topology::Stage;
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
@@ -24,6 +24,9 @@ pub struct Summary {
     pub late: u64,
     /// Records sent to the dead topic.
     pub dead: u64,
+    /// Events that were written too late to be handled in their order. While this is 0, the results
+    /// are the same in each run, except where the wall clock decides.
+    pub stragglers: u64,
 }
 
 /// What a copy has done and is doing.
@@ -88,12 +91,14 @@ pub(super) struct Board {
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
     /// The committed watermark of each task at each output.
-    pub(super) output_marks: BTreeMap<Arc<str>, BTreeMap<TaskId, Mark>>,
+    pub(super) output_marks: BTreeMap<Arc<str>, BTreeMap<TaskId, Published>>,
     /// The outputs that have got records since their watermarks were published.
     pub(super) written: BTreeSet<Arc<str>>,
     /// By input topic and by the app that writes it.
     pub(super) writers: BTreeMap<String, BTreeMap<String, WriterLog>>,
     pub(super) topic_times: BTreeMap<Arc<str>, TopicTime>,
+    /// How far all instances have read.
+    pub(super) newest: Newest,
     steps: BTreeMap<(String, usize), StepStatus>,
     /// How many records of its state log each store lacks.
     pub(super) behind: BTreeMap<TaskId, u64>,
@@ -105,6 +110,8 @@ pub(super) struct Board {
     pub(super) everywhere: BTreeMap<TopicPartition, u64>,
     /// Where a bounded run ends.
     pub(super) ends: BTreeMap<TopicPartition, u64>,
+    /// The partitions of input topics among those, until they are read to that end.
+    pub(super) unread: BTreeSet<TopicPartition>,
     /// The tasks that have made the last commit of a bounded run.
     pub(super) finished: BTreeSet<TaskId>,
     warned_at: BTreeMap<String, Duration>,
@@ -158,9 +165,9 @@ impl Board {
             step.events += events;
             step.busy_time += *time;
         }
-        self.totals.misplaced += counts.misplaced.values().sum::<u64>();
         self.totals.summary.records += counts.records;
         self.totals.summary.dead += counts.dead;
+        self.totals.summary.stragglers += counts.stragglers;
         for (reason, count) in &counts.late {
             self.totals.summary.late += count;
             *self.totals.late.entry(*reason).or_default() += count;
@@ -178,6 +185,8 @@ impl Board {
         self.busy_ratios.clear();
         self.trimmable.clear();
         self.finished.clear();
+        self.unread.clear();
+        self.newest = Newest::default();
     }
 
     pub(super) fn may_warn(&mut self, subject: &str, now: Duration) -> bool {

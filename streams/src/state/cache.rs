@@ -378,7 +378,7 @@ mod tests {
             name: "step",
             upgrades: &[],
             time_to_live: None,
-            needs_every_change: false,
+            restarts_time: false,
             in_time_order: false,
             feeds_state: false,
             store: &store,

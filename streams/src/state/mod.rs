@@ -8,7 +8,7 @@ mod cache;
 mod earlier;
 mod format;
 mod nulls;
-mod parts;
+pub(crate) mod parts;
 mod round_trip;
 mod shape;
 mod store;

@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::task::StateLog;
 
 /// Replaces or deletes a value that had `old_bytes`.
-pub(super) fn write(
+pub(crate) fn write(
     log: &mut StateLog,
     key: &[u8],
     value: Option<&[u8]>,
@@ -29,7 +29,7 @@ pub(super) fn write(
 }
 
 /// The whole value, given what is stored under its own key.
-pub(super) fn complete<'a>(store: &Store, key: &[u8], first: &'a [u8]) -> Result<Cow<'a, [u8]>> {
+pub(crate) fn complete<'a>(store: &Store, key: &[u8], first: &'a [u8]) -> Result<Cow<'a, [u8]>> {
     let (mut value, mut parts) = (Cow::Borrowed(first), 1);
     while value.len() == parts * PART_BYTES {
         value

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, mpsc};
 
 use super::RESULTS;
-use super::reorder::Held;
+use super::held::Held;
 use crate::calls::Caller;
 use crate::error::Result;
 use crate::host::Job;
-use crate::state::{HashMap, Persist};
+use crate::state::{Cache, HashMap, Persist};
 use crate::task::{Event, Jobs, Pass, Setup, Step};
+use crate::time::{AT_ONCE, Mark, OrderKey, order_at};
 use crate::topology::{Edge, Node};
 use crate::{Failed, Key, Stored, Time, Value};
 
@@ -32,6 +33,8 @@ pub(crate) fn node<K: Key, V: Value + Stored, W: Value>(
             caller: Arc::clone(&caller),
             most: limit.saturating_mul(EVENTS_PER_CALL),
             held,
+            orders: Cache::paired(setup, 2),
+            watermark: Time::MIN,
             next_sequence: restored
                 .last()
                 .map_or(0, |(sequence, _)| sequence.wrapping_add(1)),
@@ -52,6 +55,7 @@ struct Call<K, W> {
     id: (u64, K),
     /// The step's watermark when the event came. The next steps get no higher one before the event.
     watermark: Time,
+    order: OrderKey,
     result: Option<Result<W, String>>,
     _job: Job,
 }
@@ -61,6 +65,10 @@ struct Calling<K, V, W> {
     most: usize,
     /// With the event's time, and the watermark when it came.
     held: Held<K, (Time, Time), V>,
+    /// The order keys of the held events, if a later operator depends on them.
+    orders: Cache<(u64, K), OrderKey, ()>,
+    /// The watermark of the input before the current pass.
+    watermark: Time,
     next_sequence: u64,
     /// The stored events whose calls have not begun.
     restored: Vec<(u64, K)>,
@@ -73,7 +81,7 @@ struct Calling<K, V, W> {
 }
 
 impl<K: Key, V: Value + Stored, W: Value> Calling<K, V, W> {
-    fn start(&mut self, pass: &Pass<'_>, id: (u64, K)) -> Result<()> {
+    fn start(&mut self, pass: &Pass<'_>, id: (u64, K), order: OrderKey) -> Result<()> {
         let Some(((_, watermark), value)) = self.held.events.get(pass.store, &id)? else {
             return Ok(());
         };
@@ -84,6 +92,7 @@ impl<K: Key, V: Value + Stored, W: Value> Calling<K, V, W> {
         let call = Call {
             id,
             watermark: *watermark,
+            order,
             result: None,
             _job: pass.host.spawn(answer, &self.answers.0),
         };
@@ -105,15 +114,22 @@ impl<K: Key, V: Value + Stored, W: Value> Calling<K, V, W> {
 impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         for id in std::mem::take(&mut self.restored) {
-            self.start(pass, id)?;
+            let stored = self.orders.get(pass.store, &id)?;
+            let order = stored.map_or(order_at(AT_ONCE), |(order, ())| order.clone());
+            self.start(pass, id, order)?;
         }
         for event in pass.take::<K, V>(0) {
             let id = (self.next_sequence, event.key);
             self.next_sequence = self.next_sequence.wrapping_add(1);
-            let entry = ((event.time, pass.before), event.value);
+            let entry = ((event.time, self.watermark), event.value);
             self.held.insert(pass, &id, entry, event.origin)?;
-            self.start(pass, id)?;
+            if pass.step().needs.is_exact() {
+                let order = Some((event.order.clone(), ()));
+                self.orders.replace(pass.store, &id, order)?;
+            }
+            self.start(pass, id, event.order)?;
         }
+        self.watermark = pass.watermark();
         let mut out = Vec::new();
         // Answers come without a record, as timers do, so they too wait for a busy step.
         let may_answer = !self.open.is_empty() && pass.may_fire();
@@ -123,18 +139,29 @@ impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
             };
             call.result = Some(result);
             let key = call.id.1.clone();
-            while let Some(Call { id, result, .. }) = self.take_done(&key) {
+            while let Some(Call {
+                id, result, order, ..
+            }) = self.take_done(&key)
+            {
+                if self.orders.get(pass.store, &id)?.is_some() {
+                    self.orders.replace(pass.store, &id, None)?;
+                }
                 let done = self.held.remove(pass, &id)?.zip(result);
                 out.extend(done.map(|(((time, _), value, origin), result)| Event {
                     key: id.1,
                     value: result.map_err(|reason| Failed { value, reason }),
                     time,
+                    order,
                     origin,
                 }));
             }
         }
         // The first call need not have the lowest, if they are from several tasks of a savepoint.
-        if let Some(lowest) = self.open.values().map(|call| call.watermark).min() {
+        let marks = self.open.values().map(|call| Mark {
+            watermark: call.watermark,
+            frontier: call.order.position,
+        });
+        if let Some(lowest) = marks.reduce(Mark::lowest) {
             pass.hold_at(lowest);
             let is_full = self.open.len() >= self.most;
             pass.jobs = if is_full { Jobs::Enough } else { Jobs::Some };
@@ -144,6 +171,7 @@ impl<K: Key, V: Value + Stored, W: Value> Step for Calling<K, V, W> {
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        self.held.caches().into()
+        let [events, carried] = self.held.caches();
+        vec![events, carried, &mut self.orders]
     }
 }

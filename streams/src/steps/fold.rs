@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use super::RESULTS;
-use super::expiry::Deleted;
-use super::time_order::Waiting;
+use super::version_1::{OldDeletes, OldEvents};
 use crate::aggregate::check_stored;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
-use crate::task::{Event, Pass, Setup, Step};
-use crate::time::{Expiry, Timers};
-use crate::topology::{Edge, FillRole, Node, Rows};
+use crate::task::{Due, Event, HeldEvents, Next, Pass, Setup, Sorter, Step};
+use crate::time::{Expiry, OrderKey, Timers};
+use crate::topology::{Edge, FillRole, Node, Ordering, Rows};
 use crate::{Aggregate, Key, Stored, Time, Value};
 
 /// The time of a key's newest event, and the number of its values.
@@ -77,6 +76,7 @@ pub(crate) fn node<
     kind: &str,
     input: Edge,
     aggregate: A,
+    commutes: bool,
     open: fn(&Setup<'_>, &A) -> F,
 ) -> Node {
     let aggregate = Arc::new(aggregate);
@@ -86,8 +86,9 @@ pub(crate) fn node<
             apply: open(setup, &aggregate),
             states: Cache::new(setup, 0),
             expiry: setup.time_to_live.map(Expiry::new),
-            emptied: (F::RETRACTS.then(|| Deleted::open(setup, 2))).transpose()?,
-            waiting: Waiting::open(setup, [3, 4])?,
+            sorter: Sorter::open(setup)?,
+            old_deletes: (F::RETRACTS.then(|| OldDeletes::open(setup, 2))).transpose()?,
+            old_events: OldEvents::if_in_time_order(setup, 3, 4)?,
             newest: Time::MIN,
             to_give: None,
         };
@@ -96,17 +97,12 @@ pub(crate) fn node<
         }
         Ok(step)
     });
-    node.keyed().with_rows(Rows::Aggregates)
-}
-
-/// For each event, from the last to the first, a time that neither it nor a later one is behind.
-/// Its own time will not do: behind a moved topic, far older ones of its key may follow.
-fn oldest_to_come<K, E>(events: &[Event<K, E>], watermark: Time) -> Vec<Time> {
-    let lower = |oldest: &mut Time, event: &Event<K, E>| {
-        *oldest = event.time.min(*oldest);
-        Some(*oldest)
+    let ordering = if commutes {
+        Ordering::IfExact
+    } else {
+        Ordering::AtFrontier
     };
-    events.iter().rev().scan(watermark, lower).collect()
+    node.ordered(ordering).with_rows(Rows::Aggregates)
 }
 
 struct Fold<K, E, V, A: Aggregate<V>, F> {
@@ -116,8 +112,9 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     /// The time of the newest event of any key, which deletes get.
     newest: Time,
     expiry: Option<Expiry<K>>,
-    emptied: Option<Deleted<K>>,
-    waiting: Waiting<K, E>,
+    sorter: Sorter<K, E>,
+    old_deletes: Option<OldDeletes<K>>,
+    old_events: Option<OldEvents<K, E>>,
     /// The keys whose rows a fill still needs.
     to_give: Option<Timers<K>>,
 }
@@ -140,37 +137,38 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
         while let Some((time, _, key)) = pass.fire(keys, Time::MAX) {
             let entry = self.states.get(pass.store, &key)?;
             entry.map_or(Ok(()), |(_, state)| check_stored(&*self.aggregate, state))?;
-            let event = Event::computed(key, (), time);
+            let event = Event::by_clock(key, (), time);
             let finish = || Ok(entry.map(|(_, state)| self.aggregate.finish(state)));
             out.extend(pass.attempt(&event, finish)?.map(|row| event.with(row)));
+        }
+        if pass.has_fired_enough() {
+            pass.hold();
         }
         pass.put(RESULTS, out);
         Ok(())
     }
 
-    /// Applies an event. No further one of the chunk is older than `oldest`.
     #[inline]
-    fn add(
+    fn on_event(
         &mut self,
         pass: &mut Pass<'_>,
         mut event: Event<K, E>,
-        oldest: Time,
         out: &mut Vec<Event<K, Option<A::Output>>>,
     ) -> Result<()> {
         pass.begin(event.origin);
-        let (aggregate, is_eager) = (&*self.aggregate, pass.step().node.needs_every_change);
-        if let Some(emptied) = &mut self.emptied
-            && self.states.get(pass.store, &event.key)?.is_none()
-        {
-            emptied.raise(pass, &mut event)?;
-        }
+        let aggregate = &*self.aggregate;
+        let is_eager = pass.step().needs.every_change;
+        let keys = pass.order_keys();
         let (time, result) = self.states.update(pass.store, &event.key, |entry| {
             match (&mut self.expiry, &*entry) {
                 (Some(expiry), None) => expiry.watch(event.key.clone(), event.time),
-                (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, oldest) => {
-                    let (time, origin) = (*time + expiry.time_to_live, event.origin);
-                    let delete = || Event::computed(event.key.clone(), None, time);
-                    out.extend(is_eager.then(|| Event { origin, ..delete() }));
+                // The timer waits for events that are out of order, and has not fired yet.
+                (Some(expiry), Some(((time, _), _))) if expiry.has_expired(*time, event.time) => {
+                    if is_eager {
+                        let time = *time + expiry.time_to_live;
+                        let delete = event.sibling(None, keys.nth(&event.order, 0));
+                        out.push(Event { time, ..delete });
+                    }
                     *entry = None;
                 }
                 _ => {}
@@ -178,34 +176,44 @@ impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A
             self.apply.apply(pass.store, aggregate, entry, &event)?;
             // As at a commit, a row has the time of its newest event.
             let time = entry.as_ref().map_or(event.time, |((time, _), _)| *time);
-            if entry.take_if(|((_, values), _)| *values <= 0).is_some()
-                && let Some(emptied) = &mut self.emptied
-            {
-                emptied.note(pass, &event.key, time)?;
-            }
+            entry.take_if(|((_, values), _)| *values <= 0);
             let finish = || entry.as_ref().map(|(_, state)| aggregate.finish(state));
             Result::<_>::Ok((time, is_eager.then(finish)))
         })??;
         self.newest = self.newest.max(time);
-        out.extend(result.map(|result| Event { time, ..event }.with(result)));
+        if let Some(result) = result {
+            if self.expiry.is_some() {
+                event.order = keys.nth(&event.order, 1);
+            }
+            out.push(Event { time, ..event }.with(result));
+        }
         Ok(())
     }
 
-    /// Deletes the keys that have expired, and returns them with the times of that.
-    fn expire(&mut self, pass: &mut Pass<'_>) -> Result<Vec<(K, Time)>> {
-        let mut expired = Vec::new();
-        while let Some(expiry) = &mut self.expiry
-            && let Some((due, key)) = pass.expire(expiry)
-        {
-            let entry = self.states.get(pass.store, &key)?;
-            let used = entry.map(|((time, _), _)| *time);
-            if let Some(key) = expiry.fired(key, used, due) {
-                self.states.replace(pass.store, &key, None)?;
-                self.newest = self.newest.max(due);
-                expired.push((key, due));
+    /// Deletes the key of the first timer if it has expired.
+    fn on_timer(
+        &mut self,
+        pass: &Pass<'_>,
+        order: &OrderKey,
+        out: &mut Vec<Event<K, Option<A::Output>>>,
+    ) -> Result<()> {
+        let Some(expiry) = &mut self.expiry else {
+            return Ok(());
+        };
+        let Some((due, _, key)) = expiry.timers.pop(Time::MAX) else {
+            return Ok(());
+        };
+        let entry = self.states.get(pass.store, &key)?;
+        let used = entry.map(|((time, _), _)| *time);
+        if let Some(key) = expiry.fired(key, used, due) {
+            self.states.replace(pass.store, &key, None)?;
+            self.newest = self.newest.max(due);
+            if pass.step().needs.every_change {
+                let order = pass.order_keys().of_row(order, &key);
+                out.push(Event::computed(key, None, due, order));
             }
         }
-        Ok(expired)
+        Ok(())
     }
 }
 
@@ -217,32 +225,31 @@ where
         if pass.fill == Some(FillRole::GiveRows) {
             return self.give_rows(pass);
         }
-        let is_eager = pass.step().node.needs_every_change;
-        let (arrived, mut out) = (pass.take(0), Vec::new());
-        let events = self.waiting.sort(pass, arrived)?;
-        let expires = self.expiry.is_some();
-        let mut oldest = expires.then(|| oldest_to_come(&events, pass.watermark));
-        for event in events {
-            let oldest = oldest.as_mut().and_then(Vec::pop).unwrap_or(Time::MIN);
-            self.add(pass, event, oldest, &mut out)?;
+        let mut events = pass.take(0);
+        if let Some(old) = &mut self.old_events {
+            old.move_to(pass, &mut events)?;
         }
-        if let Some(emptied) = &mut self.emptied {
-            emptied.forget(pass)?;
+        if let Some(old) = &mut self.old_deletes {
+            old.drop_all(pass)?;
         }
-        // An event may yet show that a key has expired in between, and its delete must not be late.
-        if expires && is_eager && pass.is_provisional(pass.watermark) {
-            pass.hold_at(pass.reached);
+        self.sorter.admit(pass, events)?;
+        let mut out = Vec::new();
+        loop {
+            let due = Due::expiry(self.expiry.as_ref().and_then(|it| it.timers.next_due()));
+            match self.sorter.next_or_timer(pass, due)? {
+                Some(Next::Event(event)) => self.on_event(pass, event, &mut out)?,
+                Some(Next::Timer(fired)) => self.on_timer(pass, &fired.order, &mut out)?,
+                None => break,
+            }
         }
-        let expired = self.expire(pass)?.into_iter().filter(|_| is_eager);
-        out.extend(expired.map(|(key, time)| Event::computed(key, None, time)));
-        if !is_eager && self.states.unreported() > 0 {
+        if !pass.step().needs.every_change && self.states.unreported() > 0 {
             if !pass.releases(self.states.unreported()) {
                 pass.hold();
                 return Ok(());
             }
             self.states.report(|key, entry| {
                 let time = entry.map_or(self.newest, |((time, _), _)| *time);
-                let event = Event::computed(key.clone(), (), time);
+                let event = Event::by_clock(key.clone(), (), time);
                 let result = pass.attempt(&event, || {
                     Ok(entry.map(|(_, state)| self.aggregate.finish(state)))
                 })?;
@@ -257,8 +264,12 @@ where
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.states];
         caches.extend(self.apply.cache());
-        caches.extend(self.emptied.as_mut().map(Deleted::cache));
-        caches.extend(self.waiting.caches());
+        caches.extend(self.old_deletes.as_mut().map(OldDeletes::cache));
+        caches.extend(self.old_events.iter_mut().flat_map(OldEvents::caches));
         caches
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! A right row can have any number of subscribers. Those that one pass cannot answer get its newest
 //! value in the next ones. Where a later step needs every change, they are all answered before the
-//! row or one of its subscriptions changes again.
+//! operator takes its next change or request.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::marker::PhantomData;
@@ -16,15 +16,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::RESULTS;
 use super::regroup::{Membership, read_key};
-use super::row_times::RowTimes;
-use super::time_order::{Sides, TableInput, Waiting};
+use super::row_times::{RisingTimes, RowTimes};
+use super::version_1::OldEvents;
+use super::{LEFT, RESULTS, RIGHT};
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist};
-use crate::task::{Event, Pass, Side, Step};
+use crate::task::{Event, HeldEvents, Pass, Side, Sorter, Step};
+use crate::time::OrderKey;
 use crate::topic::{escaped_len, key_bytes};
-use crate::topology::{Edge, Node, Rows};
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Key, Stored, Time, Value};
 
 /// A key of a state log has less than 64 KiB, with the name of its step.
@@ -55,16 +56,17 @@ type Combine<L, R, W> = Arc<dyn Fn(&L, Option<&R>) -> Option<W> + Send + Sync>;
 fn derived(node: Node) -> Node {
     Node {
         scatters_keys: true,
-        ..node.keyed().with_rows(Rows::Derives)
+        ..node.ordered(Ordering::IfExact).with_rows(Rows::Derives)
     }
 }
 
 /// The input is a table of `Membership`s.
-pub(crate) fn subscribe<K: Key, J: Key, L: Value>(input: Edge) -> Node {
+pub(crate) fn subscribe<K: Key, J: Key, L: Value + Stored>(input: Edge) -> Node {
     derived(Node::step("join_on-left", vec![input], |setup| {
         Ok(Subscriber::<K, J, L> {
             subscriptions: Cache::new(setup, 0),
-            input: TableInput::new(setup, 1),
+            input: RisingTimes::new(setup, 1),
+            sorter: Sorter::open(setup)?,
             requests: PhantomData,
         })
     }))
@@ -75,15 +77,20 @@ type Subscription = (u64, Option<Option<Vec<u8>>>);
 
 struct Subscriber<K, J, L> {
     subscriptions: Cache<K, Subscription, ()>,
-    input: TableInput<K>,
-    requests: PhantomData<(J, L)>,
+    input: RisingTimes<K>,
+    sorter: Sorter<K, Option<Membership<L>>>,
+    requests: PhantomData<J>,
 }
 
-impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
+impl<K: Key, J: Key, L: Value + Stored> Step for Subscriber<K, J, L> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut out: Vec<Event<J, Request<L>>> = Vec::new();
         let mut buffer = Vec::new();
-        for change in self.input.take::<Membership<L>>(pass, 0)? {
+        let changes = pass.take(0);
+        self.sorter.admit(pass, changes)?;
+        while let Some(mut change) = self.sorter.next(pass)? {
+            self.input
+                .raise(pass.store, std::slice::from_mut(&mut change))?;
             let left = key_bytes(&change.key, &mut buffer);
             if let Some((foreign, _)) = &change.value {
                 let check = || check_pair(left, foreign.as_deref());
@@ -106,13 +113,15 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
                 Wish::Delete
             };
             let ended = old.filter(|old| Some(old) != new.as_ref()).zip(Some(end));
-            for (foreign, wish) in ended.into_iter().chain(new.zip(row.map(Wish::Subscribe))) {
+            let wishes = ended.into_iter().chain(new.zip(row.map(Wish::Subscribe)));
+            for (index, (foreign, wish)) in (0..).zip(wishes) {
                 let left = left.map(Vec::from);
                 let (key, request) = (
                     read_key(pass, foreign.as_deref())?,
                     Request { left, number, wish },
                 );
-                out.push(Event::computed(key, request, change.time));
+                let order = pass.order_keys().nth(&change.order, index);
+                out.push(Event::computed(key, request, change.time, order));
             }
         }
         pass.put(RESULTS, out);
@@ -123,6 +132,10 @@ impl<K: Key, J: Key, L: Value> Step for Subscriber<K, J, L> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.subscriptions];
         caches.extend(self.input.cache());
         caches
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }
 
@@ -146,13 +159,14 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             rows: Cache::new(setup, 1),
             unanswered: Cache::new(setup, 2),
             row_times: RowTimes::new(setup, 3),
-            right: TableInput::new(setup, 4),
-            waiting: Sides::open(setup, [5, 6], [7, 8])?,
+            right: RisingTimes::new(setup, 4),
+            sorter: Sorter::open(setup)?,
+            old_requests: OldEvents::if_in_time_order(setup, 5, 6)?,
+            old_changes: OldEvents::if_in_time_order(setup, 7, 8)?,
             due: VecDeque::new(),
-            due_since: Time::MAX,
             by_foreign_key: HashMap::default(),
             fullest: 0,
-            needs_every_change: setup.needs_every_change,
+            answers_all_at_once: false,
             combine: Arc::clone(&combine),
             out: Vec::new(),
         };
@@ -161,10 +175,7 @@ pub(crate) fn answer<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Va
             subscribed.insert(left);
             step.fullest = step.fullest.max(subscribed.len());
         })?;
-        (step.unanswered).scan(setup.store, |foreign, (time, _)| {
-            step.due.push_back(foreign);
-            step.due_since = step.due_since.min(time);
-        })?;
+        (step.unanswered).scan(setup.store, |foreign, _| step.due.push_back(foreign))?;
         Ok(step)
     }))
 }
@@ -183,25 +194,27 @@ struct Answerer<K, J, L, R, W> {
     rows: Cache<J, (), R>,
     /// The time of a right row's change, and the first left key that has not got it.
     unanswered: Cache<J, (Time, Option<Vec<u8>>), ()>,
-    /// When each right row has last changed, if a later step goes by time. A request can be older,
-    /// because it has passed a moved topic.
+    /// When each right row has last changed, if the result is exact. An answer is as new as both
+    /// of its rows.
     row_times: RowTimes<J>,
-    right: TableInput<J>,
-    waiting: Sides<J, Request<L>, Option<R>>,
+    right: RisingTimes<J>,
+    sorter: Sorter<J, Request<L>, Option<R>>,
+    old_requests: Option<OldEvents<J, Request<L>>>,
+    old_changes: Option<OldEvents<J, Option<R>>>,
     /// It has at least the keys of `unanswered`.
     due: VecDeque<J>,
-    /// No change in `unanswered` is older.
-    due_since: Time,
     by_foreign_key: HashMap<J, BTreeSet<Option<Bytes>>>,
     /// No right row has more subscribers.
     fullest: usize,
-    needs_every_change: bool,
+    /// A later step needs every change, and no sorter stops this one when a pass has had enough.
+    answers_all_at_once: bool,
     combine: Combine<L, R, W>,
     out: Vec<Event<K, Answer<W>>>,
 }
 
 impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
-    fn request(&mut self, pass: &mut Pass<'_>, event: Event<J, Request<L>>) -> Result<()> {
+    fn request(&mut self, pass: &mut Pass<'_>, mut event: Event<J, Request<L>>) -> Result<()> {
+        pass.order_keys().of_input(&mut event.order, LEFT);
         let Request { left, number, wish } = event.value;
         let id = (left.map(Bytes::from), event.key);
         let subscribed = self.by_foreign_key.entry(id.1.clone()).or_default();
@@ -210,7 +223,8 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
             self.fullest = self.fullest.max(subscribed.len());
             (self.subscribers).replace(pass.store, &id, Some((number, row)))?;
             let changed_at = self.row_times.last(pass.store, &id.1)?;
-            return self.answer(pass, &id, event.time.max(changed_at.unwrap_or(Time::MIN)));
+            let time = event.time.max(changed_at.unwrap_or(Time::MIN));
+            return self.answer(pass, &id, time, &event.order);
         }
         subscribed.remove(&id.0);
         if subscribed.is_empty() {
@@ -219,8 +233,12 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
         self.subscribers.replace(pass.store, &id, None)?;
         if matches!(wish, Wish::Delete) {
             let key = read_key(pass, id.0.as_deref())?;
-            self.out
-                .push(Event::computed(key, (number, None), event.time));
+            self.out.push(Event::computed(
+                key,
+                (number, None),
+                event.time,
+                event.order,
+            ));
         }
         Ok(())
     }
@@ -230,24 +248,28 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
         let Some(((time, first), ())) = self.unanswered.replace(pass.store, &foreign, None)? else {
             return Ok(());
         };
-        self.answer_from(pass, foreign, first.map(Bytes::from), time, extent)
+        // In an exact table that change is the last one that the sorter has released.
+        let mut order = self.sorter.last_order();
+        pass.order_keys().of_input(&mut order, RIGHT);
+        let change = Event::computed(foreign, (), time, order);
+        self.answer_from(pass, change, first.map(Bytes::from), extent)
     }
 
     /// Answers the subscribers of a right row, from the left key `first` on.
     fn answer_from(
         &mut self,
         pass: &mut Pass<'_>,
-        foreign: J,
+        change: Event<J, ()>,
         first: Option<Bytes>,
-        time: Time,
         extent: Extent,
     ) -> Result<()> {
-        let (mut id, mut from) = ((None, foreign), Bound::Included(first));
+        let time = change.time;
+        let mut id = (None, change.key);
+        let mut from = Bound::Included(first);
         while let Some(subscribed) = self.by_foreign_key.get(&id.1)
             && let Some(left) = subscribed.range((from, Bound::Unbounded)).next().cloned()
         {
             if extent == Extent::Part && !pass.may_fire() {
-                self.due_since = self.due_since.min(time);
                 let rest = Some(((time, left.map(Vec::from)), ()));
                 if self.unanswered.replace(pass.store, &id.1, rest)?.is_none() {
                     self.due.push_back(id.1);
@@ -256,19 +278,36 @@ impl<K: Key, J: Key, L: Stored, R: Stored, W> Answerer<K, J, L, R, W> {
             }
             from = Bound::Excluded(left.clone());
             id.0 = left;
-            self.answer(pass, &id, time)?;
+            self.answer(pass, &id, time, &change.order)?;
         }
         Ok(())
     }
 
-    fn answer(&mut self, pass: &mut Pass<'_>, id: &(Option<Bytes>, J), time: Time) -> Result<()> {
-        // The answers are sorted, so none for a late change of the row may be older than this one.
-        if pass.step().node.in_time_order {
-            self.row_times.note(pass.store, &id.1, time)?;
+    fn change(&mut self, pass: &mut Pass<'_>, change: Event<J, Option<R>>) -> Result<()> {
+        let (mut change, row) = change.split();
+        if row.is_none() && self.rows.get(pass.store, &change.key)?.is_none() {
+            return Ok(());
         }
+        if pass.step().needs.is_exact() {
+            self.row_times.raise(pass.store, &mut change)?;
+        }
+        self.rows
+            .replace(pass.store, &change.key, row.map(|row| ((), row)))?;
+        pass.order_keys().of_input(&mut change.order, RIGHT);
+        self.answer_from(pass, change, None, Extent::Part)
+    }
+
+    fn answer(
+        &mut self,
+        pass: &mut Pass<'_>,
+        id: &(Option<Bytes>, J),
+        time: Time,
+        cause: &OrderKey,
+    ) -> Result<()> {
         let right = self.rows.get(pass.store, &id.1)?.map(|(_, row)| row);
         if let Some((number, left)) = self.subscribers.get(pass.store, id)? {
-            let event = Event::computed(read_key(pass, id.0.as_deref())?, (), time);
+            let order = pass.order_keys().of_row(cause, &id.0);
+            let event = Event::computed(read_key(pass, id.0.as_deref())?, (), time, order);
             let row = pass.attempt(&event, || Ok((self.combine)(left, right)))?;
             self.out.push(event.with((*number, row.flatten())));
         }
@@ -280,39 +319,35 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
     for Answerer<K, J, L, R, W>
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        self.answers_all_at_once = pass.step().needs.every_change && !pass.step().waits.sorts();
         while !pass.has_fired_enough()
             && let Some(foreign) = self.due.pop_front()
         {
             self.resume(pass, foreign, Extent::Part)?;
         }
-        let (requests, changes) = (pass.take(0), self.right.take(pass, 1)?);
-        let mut admitted = self.waiting.admit(pass, requests, changes)?;
-        while let Some(side) = self.waiting.next(pass, &mut admitted)? {
-            if self.needs_every_change && !self.due.is_empty() {
+        let mut requests = pass.take(0);
+        let mut changes = pass.take(1);
+        self.right.raise(pass.store, &mut changes)?;
+        if let (Some(old_requests), Some(old_changes)) =
+            (&mut self.old_requests, &mut self.old_changes)
+        {
+            old_requests.move_to(pass, &mut requests)?;
+            old_changes.move_to(pass, &mut changes)?;
+        }
+        self.sorter.admit_both(pass, requests, changes)?;
+        // Once the pass has had enough, the sorter releases only what cannot wait.
+        while let Some(side) = self.sorter.next_side(pass)? {
+            if pass.step().needs.every_change && !self.due.is_empty() {
                 let (Side::Left(Event { key, .. }) | Side::Right(Event { key, .. })) = &side;
                 self.resume(pass, key.clone(), Extent::All)?;
             }
             match side {
                 Side::Left(request) => self.request(pass, request)?,
-                Side::Right(mut change) => {
-                    if change.value.is_none() && self.rows.get(pass.store, &change.key)?.is_none() {
-                        continue;
-                    }
-                    if pass.step().needs.time {
-                        self.row_times.raise(pass.store, &mut change)?;
-                    }
-                    let row = change.value.map(|row| ((), row));
-                    self.rows.replace(pass.store, &change.key, row)?;
-                    self.answer_from(pass, change.key, None, change.time, Extent::Part)?;
-                }
+                Side::Right(change) => self.change(pass, change)?,
             }
         }
-        if self.due.is_empty() {
-            self.due_since = Time::MAX;
-        } else {
-            pass.hold_at(self.due_since);
-            // A later lookup must wait for the answers that are still to come.
-            pass.frontier = Time::MIN;
+        if !self.due.is_empty() {
+            pass.hold();
         }
         pass.put(RESULTS, std::mem::take(&mut self.out));
         Ok(())
@@ -326,14 +361,20 @@ impl<K: Key, J: Key, L: Value + Stored, R: Value + Stored, W: Value> Step
             self.row_times.cache(),
         ];
         caches.extend(self.right.cache());
-        caches.extend(self.waiting.caches());
+        caches.extend(self.old_requests.iter_mut().flat_map(OldEvents::caches));
+        caches.extend(self.old_changes.iter_mut().flat_map(OldEvents::caches));
         caches
     }
 
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
+    }
+
     fn fan_out(&self) -> usize {
-        match self.needs_every_change {
-            true => self.fullest,
-            false => 1,
+        if self.answers_all_at_once {
+            self.fullest
+        } else {
+            1
         }
     }
 }
@@ -344,23 +385,30 @@ pub(crate) fn collect<K: Key, W: Value + Stored>(answers: Edge) -> Node {
         Ok(Collector::<K, W> {
             newest: Cache::new(setup, 0),
             times: RowTimes::new(setup, 1),
-            waiting: Waiting::open(setup, [2, 3])?,
+            sorter: Sorter::open(setup)?,
+            old_answers: OldEvents::if_in_time_order(setup, 2, 3)?,
         })
     });
-    node.sortable()
+    node.sortable().ordered(Ordering::IfExact)
 }
 
 struct Collector<K, W> {
     /// The highest number of each key, and whether the result has a row for it.
     newest: Cache<K, (u64, bool), ()>,
     times: RowTimes<K>,
-    waiting: Waiting<K, Answer<W>>,
+    sorter: Sorter<K, Answer<W>>,
+    old_answers: Option<OldEvents<K, Answer<W>>>,
 }
 
 impl<K: Key, W: Value + Stored> Step for Collector<K, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let (arrived, mut out) = (pass.take(0), Vec::new());
-        for answer in self.waiting.sort(pass, arrived)? {
+        let mut answers = pass.take(0);
+        if let Some(old) = &mut self.old_answers {
+            old.move_to(pass, &mut answers)?;
+        }
+        self.sorter.admit(pass, answers)?;
+        let mut out = Vec::new();
+        while let Some(answer) = self.sorter.next(pass)? {
             let (mut event, (number, row)) = answer.split();
             let is_news = self.newest.update(pass.store, &event.key, |entry| {
                 let ((newest, has_row), ()) = entry.get_or_insert_default();
@@ -381,7 +429,11 @@ impl<K: Key, W: Value + Stored> Step for Collector<K, W> {
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.newest, self.times.cache()];
-        caches.extend(self.waiting.caches());
+        caches.extend(self.old_answers.iter_mut().flat_map(OldEvents::caches));
         caches
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }

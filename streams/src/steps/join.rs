@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{LATE, RESULTS};
+use super::{LATE, LEFT, RESULTS, RIGHT};
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist, Store};
-use crate::task::{Event, Pass, Setup, Side, Step, interleave};
-use crate::time::Timers;
-use crate::topology::{Edge, Node};
+use crate::task::{Event, HeldEvents, Pass, Setup, Side, Sorter, Step};
+use crate::time::{Position, Timers, order_at};
+use crate::topology::{Edge, Node, Ordering};
 use crate::{Key, LateReason, Stored, Time, Value};
 
 pub(crate) const LATE_RIGHT: usize = 2;
@@ -65,10 +65,15 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored>(
         Ok(StreamJoin::<K, L, R> {
             left: Buffer::open(setup, 0, within.after)?,
             right: Buffer::open(setup, 1, within.before)?,
+            sorter: Sorter::open(setup)?,
             grace: within.grace,
         })
     });
-    node.timed()
+    // In order, a pair has the key of its later event, so no buffered event needs to keep one.
+    Node {
+        grace: within.grace,
+        ..node.timed().ordered(Ordering::IfExact)
+    }
 }
 
 /// By sequence number and key, with the time and whether it had a partner. Each event is an entry,
@@ -127,27 +132,27 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
     fn add<P: Value + Stored>(
         &mut self,
         pass: &Pass<'_>,
-        event: Event<K, V>,
+        mut event: Event<K, V>,
+        side: u8,
         other: &mut Buffer<K, P>,
         mut found: impl FnMut(Event<K, V>, P),
     ) -> Result<()> {
         let (store, mut has_partner) = (pass.store, false);
+        let keys = pass.order_keys();
+        keys.of_input(&mut event.order, side);
         let mut id = (0, event.key.clone());
         if let Some(candidates) = other.by_key.get(&event.key) {
             let first = candidates.partition_point(|(time, _)| *time < event.time - other.reach);
             let end = candidates.partition_point(|(time, _)| *time <= event.time + self.reach);
-            for &(time, sequence) in candidates.range(first..end) {
+            for (index, &(time, sequence)) in candidates.range(first..end).enumerate() {
                 // A busy key may have to be read from the disk for minutes.
                 pass.host.beat();
                 id.0 = sequence;
                 if let Some(partner) = Buffer::pair(&mut other.events, store, &id)? {
-                    found(
-                        Event {
-                            time: time.max(event.time),
-                            ..event.clone()
-                        },
-                        partner,
-                    );
+                    let time = time.max(event.time);
+                    let own =
+                        event.sibling(event.value.clone(), keys.nth(&event.order, index as u64));
+                    found(Event { time, ..own }, partner);
                     has_partner = true;
                 }
             }
@@ -183,9 +188,10 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
         &mut self,
         pass: &mut Pass<'_>,
         until: Time,
+        side: u8,
         mut alone: impl FnMut(Event<K, V>),
     ) -> Result<()> {
-        while let Some((_, sequence, key)) = pass.fire(&mut self.timers, until) {
+        while let Some((due, sequence, key)) = pass.fire(&mut self.timers, until) {
             if let Some(events) = self.by_key.get_mut(&key) {
                 events.pop_front();
                 if events.is_empty() {
@@ -194,9 +200,20 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
             }
             self.expired += 1;
             let id = (sequence, key);
-            if let Some(((time, false), value)) = self.events.replace(pass.store, &id, None)? {
-                alone(Event::computed(id.1, value, time + self.reach));
+            if let Some(((time, false), value)) = self.events.replace(pass.store, &id, None)?
+                && pass.step().node.emits_unmatched
+            {
+                let keys = pass.order_keys();
+                let order = keys.of_row(&order_at(unmatched_position(pass, due)), &id.1);
+                let order = keys.nth(&order, u64::from(side));
+                let order = keys.nth(&order, sequence);
+                alone(Event::computed(id.1, value, time + self.reach, order));
             }
+        }
+        if let Some(due) = self.timers.next_due()
+            && pass.step().node.emits_unmatched
+        {
+            pass.hold_frontier_at(unmatched_position(pass, due));
         }
         // So seldom that it costs one look at a key for each event.
         if self.expired > self.by_key.capacity() {
@@ -206,7 +223,14 @@ impl<K: Key, V: Value + Stored> Buffer<K, V> {
     }
 }
 
+/// The position of an unmatched event whose timer is `due`: after all that could be its partner.
+fn unmatched_position(pass: &Pass<'_>, due: Time) -> Position {
+    let stream_time = due.plus(-1) + pass.step().result_disorder;
+    pass.order_keys().result_at(stream_time)
+}
+
 struct StreamJoin<K, L, R> {
+    sorter: Sorter<K, L, R>,
     left: Buffer<K, L>,
     right: Buffer<K, R>,
     grace: Duration,
@@ -214,31 +238,43 @@ struct StreamJoin<K, L, R> {
 
 impl<K: Key, L: Value + Stored, R: Value + Stored> Step for StreamJoin<K, L, R> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let Self { left, right, grace } = self;
-        let oldest = pass.closed(*grace);
+        let Self {
+            sorter,
+            left,
+            right,
+            grace,
+        } = self;
+        let left_events = pass.take(0);
+        let right_events = pass.take(1);
+        sorter.admit_both(pass, left_events, right_events)?;
         let mut out: Vec<Event<K, Pair<L, R>>> = Vec::new();
-        for side in interleave::<K, L, R>(pass.take(0), pass.take(1)) {
+        while let Some(side) = sorter.next_side(pass)? {
+            let closed = match &side {
+                Side::Left(event) => pass.closed_to(event, *grace)?,
+                Side::Right(event) => pass.closed_to(event, *grace)?,
+            };
             match side {
-                Side::Left(event) if event.time < oldest => {
-                    pass.late(LATE, event, LateReason::JoinClosed)?
+                Side::Left(event) if event.time < closed => {
+                    pass.late(LATE, event, LateReason::JoinClosed, closed)?;
                 }
-                Side::Right(event) if event.time < oldest => {
-                    pass.late(LATE_RIGHT, event, LateReason::JoinClosed)?
+                Side::Right(event) if event.time < closed => {
+                    pass.late(LATE_RIGHT, event, LateReason::JoinClosed, closed)?;
                 }
-                Side::Left(event) => left.add(pass, event, right, |event, right| {
+                Side::Left(event) => left.add(pass, event, LEFT, right, |event, right| {
                     out.push(event.map(|_, left| (Some(left), Some(right))));
                 })?,
-                Side::Right(event) => right.add(pass, event, left, |event, left| {
+                Side::Right(event) => right.add(pass, event, RIGHT, left, |event, left| {
                     out.push(event.map(|_, right| (Some(left), Some(right))));
                 })?,
             }
         }
-        let (until, pairs) = (pass.hold_back(*grace), out.len());
-        left.expire(pass, until, |event| {
-            out.push(event.map(|_, left| (Some(left), None)))
+        let until = pass.close_until(*grace);
+        let pairs = out.len();
+        left.expire(pass, until, LEFT, |event| {
+            out.push(event.map(|_, left| (Some(left), None)));
         })?;
-        right.expire(pass, until, |event| {
-            out.push(event.map(|_, right| (None, Some(right))))
+        right.expire(pass, until, RIGHT, |event| {
+            out.push(event.map(|_, right| (None, Some(right))));
         })?;
         out[pairs..].sort_by_key(|event| event.time);
         pass.put(RESULTS, out);
@@ -247,6 +283,10 @@ impl<K: Key, L: Value + Stored, R: Value + Stored> Step for StreamJoin<K, L, R> 
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![&mut self.left.events, &mut self.right.events]
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 
     fn fan_out(&self) -> usize {

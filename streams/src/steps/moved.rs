@@ -1,31 +1,22 @@
 //! Both ends of a moved topic, which takes events to the partitions of their keys.
 //!
-//! A record has the event's key. Its value is an `Envelope` in postcard, followed for an event by
-//! the value as `Format` writes it. `highwater_streams_plan::moved_format` knows this layout too.
-//! A mark is followed by the sender's frontier and by its [`Provisional`] watermark. The last is
-//! left out if there is none, and then the frontier too if it is `Time::MAX`.
+//! `highwater_streams_plan::envelope` has the format of its records.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
 
 use highwater_client::partition_of_key;
 use highwater_proto::batch::Record;
-use serde::{Deserialize, Serialize};
+use highwater_streams_plan::envelope::Envelope;
 
 use super::source::source;
 use crate::error::{Error, Result};
 use crate::state::{Format, RoundTrips};
-use crate::task::{Announce, Decoded, Occasion, Pass, Step, TopicWriter, check_state_key};
-use crate::time::{Mark, Provisional};
+use crate::task::{Announce, Decoded, Event, Occasion, Pass, Step, check_state_key};
+use crate::time::{Mark, Position, order_at};
 use crate::topic::key_bytes;
-use crate::topology::Mover;
+use crate::topology::{Mover, Needs};
 use crate::{BoxError, Key, Stored, Time, Value};
-
-#[derive(Serialize, Deserialize)]
-enum Envelope {
-    Event(Time),
-    Mark { sender: u16, mark: Mark },
-}
 
 pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
     Mover {
@@ -35,9 +26,6 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
                 round_trips: RoundTrips::default(),
                 is_table,
                 sent: Vec::new(),
-                watermark: Time::MIN,
-                provisional: None,
-                frontier: Time::MIN,
                 key: PhantomData,
             }))
         }),
@@ -57,10 +45,11 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
 }
 
 pub(crate) fn is_event(record: &Record) -> bool {
-    matches!(
-        record.value.as_deref().map(postcard::from_bytes),
-        Some(Ok(Envelope::Event(_)))
-    )
+    let envelope = record
+        .value
+        .as_deref()
+        .map(postcard::from_bytes::<Envelope>);
+    matches!(envelope, Some(Ok(envelope)) if envelope.event_time_ms().is_some())
 }
 
 fn to_json<V: Stored>(record: &Record) -> Option<String> {
@@ -79,97 +68,80 @@ fn decode<K: Key, V: Stored>(
             "the app did not write this record".to_owned(),
         ));
     };
-    match envelope {
-        Envelope::Mark { sender, mark } => {
-            let (frontier, rest) = postcard::take_from_bytes(value).unwrap_or((Time::MAX, &[]));
-            Ok(Decoded::Mark {
-                sender,
-                mark,
-                frontier,
-                provisional: postcard::from_bytes(rest).ok(),
-            })
+    let decoded = match envelope {
+        Envelope::Event { time_ms } => Decoded::Event(Time::from_millis(time_ms)),
+        Envelope::OrderedEvent { time_ms, order } => {
+            Decoded::OrderedEvent(Time::from_millis(time_ms), order)
         }
-        Envelope::Event(time) => {
-            let key = K::read(record.key.as_deref())?;
-            match format.read(value) {
-                Ok(value) => *head = Some((key, value)),
-                // The type is right, so only this value is at fault.
-                Err(error) if value.starts_with(&format.id.to_be_bytes()) => {
-                    return Ok(Decoded::Unreadable(error.to_string()));
-                }
-                Err(error) => return Err(error),
-            }
-            Ok(Decoded::Event(time))
+        Envelope::Watermark {
+            sender,
+            watermark_ms,
+        } => return Ok(decoded_mark(sender, watermark_ms, Position::MIN, false)),
+        Envelope::Mark {
+            sender,
+            watermark_ms,
+            frontier,
+            has_lag,
+        } => return Ok(decoded_mark(sender, watermark_ms, frontier, has_lag)),
+    };
+    let key = K::read(record.key.as_deref())?;
+    match format.read(value) {
+        Ok(value) => *head = Some((key, value)),
+        // The type is right, so only this value is at fault.
+        Err(error) if value.starts_with(&format.id.to_be_bytes()) => {
+            return Ok(Decoded::Unreadable(error.to_string()));
         }
+        Err(error) => return Err(error),
     }
+    Ok(decoded)
+}
+
+fn decoded_mark(sender: u16, watermark_ms: i64, frontier: Position, has_lag: bool) -> Decoded {
+    let mark = Mark {
+        watermark: Time::from_millis(watermark_ms),
+        frontier,
+    };
+    Decoded::Mark {
+        sender,
+        mark,
+        has_lag,
+    }
+}
+
+/// The shortest envelope that has what later operators need of an event's order key.
+#[inline]
+fn envelope<K, V>(event: &Event<K, V>, needs: Needs) -> Envelope {
+    let time_ms = event.time.as_millis();
+    let position = event.order.position;
+    if needs.order {
+        let order = event.order.clone();
+        return Envelope::OrderedEvent { time_ms, order };
+    }
+    let is_implied = position.time_ms == time_ms && !position.by_clock;
+    if is_implied || !needs.stream_times {
+        return Envelope::Event { time_ms };
+    }
+    let order = order_at(Position {
+        partition: 0,
+        offset: 0,
+        ..position
+    });
+    Envelope::OrderedEvent { time_ms, order }
 }
 
 struct Sender<K, V> {
     format: Format<V>,
     round_trips: RoundTrips,
     is_table: bool,
-    /// The last report that this instance of the task sent to each partition.
-    sent: Vec<Option<Report>>,
-    /// The watermark that holds in later runs too.
-    watermark: Time,
-    provisional: Option<Provisional>,
-    /// The task's frontier before this chunk.
-    frontier: Time,
+    /// The last mark that this task sent to each partition since it opened, and whether it had lag.
+    sent: Vec<Option<(Mark, bool)>>,
     key: PhantomData<K>,
 }
 
-/// What the receivers need to know.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Report {
-    mark: Mark,
-    frontier: Time,
-    provisional: Option<Provisional>,
-}
-
-impl Report {
-    /// The watermark in this run.
-    fn watermark(self) -> Time {
-        (self.provisional).map_or(self.mark.watermark, |it| it.watermark)
-    }
-}
-
-fn write_mark(
-    writer: &mut TopicWriter,
-    sender: u32,
-    partition: u32,
-    report: Report,
-    now: Time,
-) -> Result<(), BoxError> {
-    let mut value = postcard::to_stdvec(&Envelope::Mark {
-        sender: sender.try_into()?,
-        mark: report.mark,
-    })?;
-    if let Some(provisional) = report.provisional {
-        postcard::to_io(&(report.frontier, provisional), &mut value)?;
-    } else if report.frontier < Time::MAX {
-        postcard::to_io(&report.frontier, &mut value)?;
-    }
-    writer.write(partition, now, None, Some(&value), &[])
-}
-
 impl<K: Key, V: Value + Stored> Sender<K, V> {
-    /// `None` if the receivers need no marks.
-    fn report(&self, pass: &Pass<'_>, is_idle: bool) -> Option<Report> {
-        let needs = pass.step().needs;
-        let mark = needs.carries_time().then_some(Mark {
-            watermark: self.watermark,
-            is_idle,
-        });
-        let frontier = needs.is_ordered().then_some(self.frontier);
-        (mark.is_some() || frontier.is_some()).then(|| Report {
-            mark: mark.unwrap_or(Mark::START),
-            frontier: frontier.unwrap_or(Time::MAX),
-            provisional: mark.and(self.provisional),
-        })
-    }
-
     fn send_events(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let (now, sender, report) = (pass.now.wall, pass.partition(), self.report(pass, false));
+        let now = pass.now.wall;
+        let needs = pass.step().needs;
         let (mut key, mut value) = (Vec::new(), Vec::new());
         let events = pass.take::<K, V>(0);
         pass.write_each(pass.target(), &events, |writer, count, event, headers| {
@@ -179,19 +151,8 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
                 check_state_key(key)?;
             }
             let partition = key.map_or(0, |key| partition_of_key(key, count));
-            // The receiver must know that this task is active, and whether the event may be late.
-            let sent = &mut self.sent[partition as usize];
-            if let Some(report) = report
-                && sent.is_none_or(|sent| {
-                    let is_behind = event.time < report.watermark();
-                    sent.mark.is_idle || (is_behind && sent.watermark() != report.watermark())
-                })
-            {
-                write_mark(writer, sender, partition, report, now)?;
-                *sent = Some(report);
-            }
             value.clear();
-            postcard::to_io(&Envelope::Event(event.time), &mut value)?;
+            postcard::to_io(&envelope(event, needs), &mut value)?;
             let start = value.len();
             self.format.write(&event.value, &mut value)?;
             // The receiver reports an event that it cannot read.
@@ -200,19 +161,32 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
         })
     }
 
+    /// Sends the bounds that the receivers need, if they have changed.
     fn announce(&mut self, pass: &mut Pass<'_>) -> Result<(), BoxError> {
-        let Some(report) = self.report(pass, pass.is_idle) else {
-            return Ok(());
-        };
-        let (now, sender, topic) = (pass.now.wall, pass.partition(), pass.target());
-        // Each idle mark lets later stages advance, so the inputs must have confirmed it.
-        let repeats = report.mark.is_idle && report.watermark() < Time::MAX;
-        if repeats && pass.occasion != Occasion::Commit(Announce::ChangesAndIdleness) {
+        let needs = pass.step().needs;
+        let has_events = pass.partition() < pass.step().partitions;
+        if !has_events || !(needs.carries_time() || needs.frontier) {
             return Ok(());
         }
+        let mut mark = Mark::START;
+        if needs.carries_time() {
+            mark.watermark = pass.watermark();
+        }
+        if needs.frontier {
+            mark.frontier = pass.mark().frontier;
+        }
+        let report = Some((mark, pass.has_lag));
+        let value = postcard::to_stdvec(&Envelope::Mark {
+            sender: pass.partition().try_into()?,
+            watermark_ms: mark.watermark.as_millis(),
+            frontier: mark.frontier,
+            has_lag: pass.has_lag,
+        })?;
+        let now = pass.now.wall;
         for (partition, sent) in (0..).zip(&mut self.sent) {
-            if sent.replace(report) != Some(report) || repeats {
-                write_mark(pass.writer(topic).0, sender, partition, report, now)?;
+            if std::mem::replace(sent, report) != report {
+                let (writer, _) = pass.writer(pass.target());
+                writer.write(partition, now, None, Some(&value), &[])?;
                 pass.count_mark();
             }
         }
@@ -226,13 +200,7 @@ impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
             self.sent = vec![None; pass.writer(pass.target()).1 as usize];
         }
         self.send_events(pass)?;
-        self.watermark = pass.watermark.min(pass.reached);
-        self.provisional = (pass.watermark > pass.reached).then(|| Provisional {
-            run: pass.run(),
-            watermark: pass.watermark,
-        });
-        self.frontier = pass.frontier;
-        if matches!(pass.occasion, Occasion::Commit(what) if what != Announce::Nothing) {
+        if pass.occasion == Occasion::Commit(Announce::Changes) {
             self.announce(pass)
                 .map_err(|error| Error::step("move", error))?;
         }

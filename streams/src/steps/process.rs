@@ -1,31 +1,21 @@
 //! Runs user code with the state of a key and timers.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::RESULTS;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
-use crate::task::{Event, Pass, Setup, Step};
-use crate::time::Timers;
-use crate::topology::{Edge, Node};
+use crate::task::{Due, Event, HeldEvents, Next, Pass, Setup, Sorter, Step};
+use crate::time::{OrderKey, Timers};
+use crate::topology::{Edge, Node, Ordering};
 use crate::{Key, Stored, Time, Value};
 
-/// How far the watermark may rise within a chunk. Timers that set further ones cannot be counted
-/// beforehand, and a gap between two events would fire any number of them.
-const CHUNK_SPAN: Duration = Duration::from_mins(1);
-/// The events that an earlier step releases at once can span any time, and cannot wait here. So
-/// this many timers at most fire between them, and those load at most this much state.
-const MAX_TIMERS_BETWEEN: usize = 65_536;
-const MAX_BYTES_BETWEEN: u64 = 256 << 20;
-
-/// A step with its own state for each key, and timers in event time or by the clock.
+/// An operator with its own state for each key, and timers in event time or by the clock.
 ///
-/// Events come in the order of their arrival, including those behind the watermark. After
-/// [`Stream::sort_by_time`](crate::Stream::sort_by_time) they come in the order of their times,
-/// each after the timers up to its time. If a step releases events at once that have more than
-/// 65,536 timers between them, or timers that load more than 256 MiB, the others follow the events.
-/// Behind `map_async`, `merge` or a join, that order needs a `sort_by_time` right before this step.
+/// Events come in the order of their logs, merged by time, and the same in each run. A timer fires
+/// before the first event whose own watermark has reached it. After
+/// [`Stream::sort_by_time`](crate::Stream::sort_by_time), events come in the order of their times,
+/// each after the timers up to its time.
 pub trait Process<K, V>: Send + Sync + 'static {
     /// What is kept for a key. Setting it to `None` deletes it.
     type State: Stored;
@@ -92,7 +82,8 @@ impl<W> Context<'_, W> {
         self.time
     }
 
-    /// The step's watermark. It is [`Time::MAX`] when the input has ended.
+    /// The event's own watermark: the newest time of its partition so far, less the disorder. For a
+    /// timer it is the timer's time, or [`Time::MAX`] if only the end of the input has fired it.
     pub fn watermark(&self) -> Time {
         self.watermark
     }
@@ -138,18 +129,19 @@ impl<W> Context<'_, W> {
     }
 }
 
-pub(crate) fn node<K: Key, V: Value, P: Process<K, V>>(input: Edge, process: P) -> Node {
+pub(crate) fn node<K: Key, V: Value + Stored, P: Process<K, V>>(input: Edge, process: P) -> Node {
     let process = Arc::new(process);
     let node = Node::step("process", vec![input], move |setup| {
         Ok(Processor::<K, V, P> {
             process: Arc::clone(&process),
+            sorter: Sorter::open(setup)?,
             states: Cache::new(setup, 0),
             alarms: [Alarms::open(setup, 1)?, Alarms::open(setup, 2)?],
             wishes: Vec::new(),
             out: Vec::new(),
         })
     });
-    node.timed()
+    node.timed().ordered(Ordering::AtFrontier)
 }
 
 /// Timers that are state.
@@ -187,13 +179,14 @@ enum Cause<V> {
 
 struct Processor<K, V, P: Process<K, V>> {
     process: Arc<P>,
+    sorter: Sorter<K, V>,
     states: Cache<K, (), P::State>,
     alarms: [Alarms<K>; 2],
     wishes: Vec<Wish>,
     out: Vec<Event<K, P::Out>>,
 }
 
-impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
+impl<K: Key, V: Value + Stored, P: Process<K, V>> Processor<K, V, P> {
     fn call(
         &mut self,
         pass: &mut Pass<'_>,
@@ -206,11 +199,16 @@ impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
             Cause::Event(_) => None,
         };
         pass.begin(event.origin);
+        let keys = pass.order_keys();
+        let first = self.out.len();
         let context = &mut Context {
             time: event.time,
             watermark,
             clock: pass.now.wall,
-            emit: &mut |value| self.out.push(event.clone().with(value)),
+            emit: &mut |value| {
+                let order = keys.nth(&event.order, (self.out.len() - first) as u64);
+                self.out.push(event.sibling(value, order));
+            },
             wishes: &mut self.wishes,
         };
         let (process, key) = (&self.process, &event.key);
@@ -235,39 +233,70 @@ impl<K: Key, V: Value, P: Process<K, V>> Processor<K, V, P> {
         Ok(())
     }
 
-    fn wake(&mut self, pass: &mut Pass<'_>, by: By, id: (Time, K), watermark: Time) -> Result<()> {
+    /// Calls the program for a timer that has been taken from its index.
+    fn wake(
+        &mut self,
+        pass: &mut Pass<'_>,
+        by: By,
+        id: (Time, K),
+        order: &OrderKey,
+        watermark: Time,
+    ) -> Result<()> {
         (self.alarms[by as usize].stored).replace(pass.store, &id, None)?;
-        let time = match (by, watermark.min(pass.task_watermark)) {
-            (By::Watermark, _) | (_, Time::MIN) => id.0,
-            (By::Clock, reached) => reached,
+        let (due, key) = id;
+        let time = match (by, watermark) {
+            (By::Watermark, _) | (By::Clock, Time::MIN) => due,
+            (By::Clock, _) => watermark,
         };
-        let event = Event::computed(id.1, Cause::Timer(by, id.0), time);
+        let order = pass.order_keys().of_row(order, &key);
+        let event = Event::computed(key, Cause::Timer(by, due), time, order);
         self.call(pass, event, watermark)
+    }
+
+    /// Takes the events and the timers in event time whose turn has come.
+    fn take_in_order(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        loop {
+            let timers = &mut self.alarms[By::Watermark as usize].timers;
+            let due = Due::timer(timers.next_due());
+            match self.sorter.next_or_timer(pass, due)? {
+                Some(Next::Event(event)) => {
+                    pass.check_not_ended(event.time, pass.own_watermark(&event))?;
+                    let watermark = pass.watermark_of(&event);
+                    self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;
+                }
+                Some(Next::Timer(fired)) => {
+                    let (due, _, key) = timers.pop(Time::MAX).expect("the timer is due");
+                    let mut watermark = due;
+                    if fired.is_after_end {
+                        pass.note_result(due);
+                        watermark = Time::MAX;
+                    }
+                    self.wake(pass, By::Watermark, (due, key), &fired.order, watermark)?;
+                }
+                None => return Ok(()),
+            }
+        }
     }
 }
 
-impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
+impl<K: Key, V: Value + Stored, P: Process<K, V>> Step for Processor<K, V, P> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let events = pass.take::<K, V>(0);
-        let (mut fired, read_limit) = (0, pass.store.read_bytes() + MAX_BYTES_BETWEEN);
-        for (watermark, event) in pass.watermarks_at(&events).into_iter().zip(events) {
-            while (pass.step().is_direct
-                || (fired < MAX_TIMERS_BETWEEN && pass.store.read_bytes() < read_limit))
-                && let Some((due, _, key)) = self.alarms[0].timers.pop(watermark)
-            {
-                fired += 1;
-                self.wake(pass, By::Watermark, (due, key), watermark)?;
-            }
-            self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;
+        let events = pass.take(0);
+        self.sorter.admit(pass, events)?;
+        self.take_in_order(pass)?;
+        let watermark = pass.watermark().max(pass.closed());
+        let mut has_woken = false;
+        while let Some((due, _, key)) =
+            pass.fire_by_clock(&mut self.alarms[By::Clock as usize].timers, pass.clock)
+        {
+            let order = self.sorter.order_by_clock();
+            self.wake(pass, By::Clock, (due, key), &order, watermark)?;
+            has_woken = true;
         }
-        let watermark = pass.watermark;
-        while let Some((due, _, key)) = pass.fire_by_clock(&mut self.alarms[1].timers, pass.clock) {
-            self.wake(pass, By::Clock, (due, key), watermark)?;
+        if has_woken {
+            // The program may have set timers that are due already.
+            self.take_in_order(pass)?;
         }
-        while let Some((due, _, key)) = pass.fire(&mut self.alarms[0].timers, watermark) {
-            self.wake(pass, By::Watermark, (due, key), watermark)?;
-        }
-        pass.holds_from = self.alarms[By::Watermark as usize].timers.last_quiet();
         pass.put(RESULTS, std::mem::take(&mut self.out));
         Ok(())
     }
@@ -281,8 +310,7 @@ impl<K: Key, V: Value, P: Process<K, V>> Step for Processor<K, V, P> {
         ]
     }
 
-    fn crowded_at(&self, most: usize, watermark: Time) -> Option<Time> {
-        let counted = self.alarms[By::Watermark as usize].timers.due_after(most);
-        Some(counted.unwrap_or(Time::MAX).min(watermark + CHUNK_SPAN))
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }

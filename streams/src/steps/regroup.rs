@@ -4,13 +4,13 @@ use std::marker::PhantomData;
 
 use super::RESULTS;
 use super::fold::{self, Apply, Tally};
-use super::time_order::TableInput;
+use super::row_times::RisingTimes;
 use crate::error::{Error, Result};
 use crate::exact_sum::{self, ExactSums};
 use crate::state::{Cache, Format, Persist, Store};
-use crate::task::{Event, Pass, Step};
+use crate::task::{Event, HeldEvents, Pass, Setup, Sorter, Step};
 use crate::topic::key_bytes;
-use crate::topology::{Edge, Node, Rows};
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Key, Retract, Stored, Value};
 
 /// The value that leaves a group, and the one that enters it.
@@ -36,19 +36,21 @@ pub(crate) fn node<K: Key, J: Key, W: Value + Stored>(input: Edge) -> Node {
     let node = Node::step("regroup-rows", vec![input], |setup| {
         Ok(Regroup::<K, J, W> {
             rows: Cache::new(setup, 0),
-            input: TableInput::new(setup, 1),
+            input: RisingTimes::new(setup, 1),
+            sorter: Sorter::open(setup)?,
             group: PhantomData,
         })
     });
     Node {
         scatters_keys: true,
-        ..node.keyed().with_rows(Rows::Derives)
+        ..node.ordered(Ordering::IfExact).with_rows(Rows::Derives)
     }
 }
 
 /// The input has the `Exchange`s of each group.
 pub(crate) fn groups<J: Key, W: Value + Stored, A: Retract<W>>(input: Edge, aggregate: A) -> Node {
-    let node = fold::node::<J, _, W, A, _>("regroup", input, aggregate, |setup, aggregate| {
+    let commutes = aggregate.commutes_with_exact_sums();
+    let open = |setup: &Setup<'_>, aggregate: &A| {
         let has_sums = exact_sum::has_sums(aggregate);
         Exchanges {
             // A plan notes formats by position, so those of waiting changes must not shift.
@@ -56,8 +58,8 @@ pub(crate) fn groups<J: Key, W: Value + Stored, A: Retract<W>>(input: Edge, aggr
             has_sums,
             format: Format::<A::State>::new(&[]).id,
         }
-    });
-    node.sortable()
+    };
+    fold::node::<J, _, W, A, _>("regroup", input, aggregate, commutes, open).sortable()
 }
 
 /// Those of one group, after the format and the tally of the state that they belong to.
@@ -110,21 +112,21 @@ impl<J: Key, W, A: Retract<W>> Apply<J, Exchange<W>, A, A::State> for Exchanges<
 
 struct Regroup<K, J, W> {
     rows: Cache<K, Option<Vec<u8>>, W>,
-    input: TableInput<K>,
+    input: RisingTimes<K>,
+    sorter: Sorter<K, Option<Membership<W>>>,
     group: PhantomData<J>,
 }
 
 impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let mut out: Vec<Event<J, Exchange<W>>> = Vec::new();
-        for Event {
-            key,
-            value: new,
-            time,
-            ..
-        } in self.input.take::<Membership<W>>(pass, 0)?
-        {
-            let old = self.rows.replace(pass.store, &key, new.clone())?;
+        let changes = pass.take(0);
+        self.sorter.admit(pass, changes)?;
+        while let Some(mut change) = self.sorter.next(pass)? {
+            self.input
+                .raise(pass.store, std::slice::from_mut(&mut change))?;
+            let new = change.value;
+            let old = self.rows.replace(pass.store, &change.key, new.clone())?;
             let exchanges = match (old, new) {
                 // One event, so that the group is never seen without the row.
                 (Some((from, old)), Some((to, new))) if from == to => {
@@ -135,10 +137,11 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
                     new.map(|(to, new)| (to, (None, Some(new)))),
                 ],
             };
-            for (group, value) in exchanges.into_iter().flatten() {
+            for (index, (group, value)) in (0..).zip(exchanges.into_iter().flatten()) {
                 let key = read_key(pass, group.as_deref())?;
                 // `rows` has changed, so the group must get this, whatever becomes of the record.
-                out.push(Event::computed(key, value, time));
+                let order = pass.order_keys().nth(&change.order, index);
+                out.push(Event::computed(key, value, change.time, order));
             }
         }
         pass.put(RESULTS, out);
@@ -149,5 +152,9 @@ impl<K: Key, J: Key, W: Value + Stored> Step for Regroup<K, J, W> {
         let mut caches: Vec<&mut dyn Persist> = vec![&mut self.rows];
         caches.extend(self.input.cache());
         caches
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }

@@ -42,3 +42,38 @@ impl<K: Key> RowTimes<K> {
         &mut self.0
     }
 }
+
+/// An input of a join of tables or a `regroup`. With `in_time_order` its changes are sorted by time.
+/// The last change of a key still wins, so the sort must not swap two that build on each other.
+/// Therefore their times never fall. Otherwise this does nothing, and has no cache.
+pub(super) struct RisingTimes<K>(Option<Cache<K, (Time, bool), ()>>);
+
+impl<K: Key> RisingTimes<K> {
+    /// `number` is that of its cache, which has each key's newest time and whether it has a row.
+    pub(super) fn new(setup: &Setup<'_>, number: u8) -> Self {
+        Self(setup.in_time_order.then(|| Cache::new(setup, number)))
+    }
+
+    pub(super) fn raise<V>(
+        &mut self,
+        store: &Store,
+        changes: &mut [Event<K, Option<V>>],
+    ) -> Result<()> {
+        let Some(times) = &mut self.0 else {
+            return Ok(());
+        };
+        for change in changes {
+            times.update(store, &change.key, |entry| {
+                if let Some(((last, _), ())) = entry {
+                    change.time = change.time.max(*last);
+                }
+                *entry = Some(((change.time, change.value.is_some()), ()));
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn cache(&mut self) -> Option<&mut dyn Persist> {
+        Some(self.0.as_mut()?)
+    }
+}

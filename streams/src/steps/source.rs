@@ -7,6 +7,7 @@ use highwater_proto::batch::Record;
 use super::stateless;
 use crate::error::Result;
 use crate::task::{Decoded, Event, Events, NULL_VALUE, Origin, Source};
+use crate::time::OrderKey;
 use crate::topic::pattern;
 use crate::topology::{BuildSource, Node, Reading, Work};
 use crate::{Key, Time, Topic, Value};
@@ -36,12 +37,13 @@ where
         (self.decode)(record, &mut self.head)
     }
 
-    fn accept(&mut self, time: Time, origin: Origin) {
+    fn accept(&mut self, time: Time, order: OrderKey, origin: Origin) {
         let (key, value) = self.head.take().expect("an event was decoded");
         self.chunk.push(Event {
             key,
             value,
             time,
+            order,
             origin,
         });
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::RESULTS;
 use crate::error::Result;
-use crate::task::{Event, Pass, Side, Step, interleave};
+use crate::task::{Event, Pass, Step};
 use crate::topology::{BuildStep, Edge, Node};
 use crate::{Key, Metadata, Value};
 
@@ -49,14 +49,13 @@ pub(crate) fn flat_map<K: Key, V: Value, I: IntoIterator<Item: Value>>(
     expand: impl Fn(V) -> I,
 ) -> Result<()> {
     let mut out = Vec::new();
+    let keys = pass.order_keys();
     for event in pass.take::<K, V>(0) {
         let ((event, value), before) = (event.split(), out.len());
         let expanded = pass.attempt(&event, || {
-            out.extend(
-                expand(value)
-                    .into_iter()
-                    .map(|item| event.clone().with(item)),
-            );
+            for (index, item) in (0..).zip(expand(value)) {
+                out.push(event.sibling(item, keys.nth(&event.order, index)));
+            }
             Ok(())
         })?;
         if expanded.is_none() {
@@ -90,13 +89,28 @@ pub(crate) fn split<K: Key, V: Value>(
     Ok(())
 }
 
+/// Keeps the order of each input, and takes the lower position of the two next.
 pub(crate) fn merge<K: Key, V: Value>(pass: &mut Pass<'_>) -> Result<()> {
-    let both = interleave::<K, V, V>(pass.take(0), pass.take(1));
-    pass.put(
-        RESULTS,
-        both.map(|(Side::Left(event) | Side::Right(event))| event)
-            .collect(),
-    );
+    let keys = pass.order_keys();
+    let mut take = |input: u8| {
+        let mut events = pass.take::<K, V>(usize::from(input));
+        for event in &mut events {
+            keys.of_input(&mut event.order, input);
+        }
+        events
+    };
+    let left = take(0);
+    let right = take(1);
+    let mut out = Vec::with_capacity(left.len() + right.len());
+    let mut right = right.into_iter().peekable();
+    for event in left {
+        while let Some(earlier) = right.next_if(|it| it.order.position < event.order.position) {
+            out.push(earlier);
+        }
+        out.push(event);
+    }
+    out.extend(right);
+    pass.put(RESULTS, out);
     Ok(())
 }
 

@@ -1,14 +1,30 @@
-//! Passes on only the newest of a key's changes: once a commit, or once an interval.
+//! Passes on the changes of a table: each, or only the newest of a key once a commit or an interval.
 
 use std::time::Duration;
 
-use super::RESULTS;
+use super::{RESULTS, stateless};
 use crate::error::Result;
 use crate::state::{Cache, HashMap, Persist};
 use crate::task::{Event, Origin, Pass, Step};
 use crate::time::Timers;
-use crate::topology::{Edge, Node};
+use crate::topology::{Edge, Node, Ordering};
 use crate::{Key, Stored, Time, Value};
+
+/// Passes on each change of a table, which makes that table exact.
+pub(crate) fn each_change<K: Key, V: Value>(input: Edge) -> Node {
+    let node = stateless::node("changes", vec![input], |pass| {
+        let mut changes = pass.take::<K, Option<V>>(0);
+        for change in &mut changes {
+            change.origin = Origin::NONE;
+        }
+        pass.put(RESULTS, changes);
+        Ok(())
+    });
+    Node {
+        ordering: Ordering::ComparesKeys,
+        ..node
+    }
+}
 
 pub(crate) fn until_commit<K: Key, V: Value>(input: Edge) -> Node {
     Node::step("changes", vec![input], |_| {
@@ -60,14 +76,16 @@ pub(crate) fn for_interval<K: Key, V: Value + Stored>(input: Edge, interval: Dur
             interval,
             held: Cache::new(setup, 0),
             timers: Timers::new(),
-            earliest: Time::MIN,
         };
         step.held.scan(setup.store, |key, (due, sequence, _)| {
             step.timers.restore(due, sequence, key)
         })?;
         Ok(step)
     });
-    node.keyed()
+    Node {
+        in_arrival_order: true,
+        ..node.keyed()
+    }
 }
 
 struct ForInterval<K, V> {
@@ -75,9 +93,6 @@ struct ForInterval<K, V> {
     /// With the timer, which runs by the clock, and the time of the change.
     held: Cache<K, (Time, u64, Time), Option<V>>,
     timers: Timers<K>,
-    /// The last watermark before the end of a bounded run. It has advanced while changes were held,
-    /// and must not make them late.
-    earliest: Time,
 }
 
 impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
@@ -92,18 +107,17 @@ impl<K: Key, V: Value + Stored> Step for ForInterval<K, V> {
                 *entry = Some(((due, sequence, event.time), event.value));
             })?;
         }
-        let until = if pass.watermark == Time::MAX {
+        let until = if pass.is_draining() {
             Time::MAX
         } else {
             pass.clock
         };
-        if pass.before < Time::MAX {
-            self.earliest = pass.closed(Duration::ZERO);
-        }
+        // The watermark has advanced while changes were held, and must not make them late.
+        let earliest = pass.closed();
         let mut out = Vec::new();
         while let Some((_, _, key)) = pass.fire_by_clock(&mut self.timers, until) {
             if let Some(((_, _, time), value)) = self.held.replace(pass.store, &key, None)? {
-                out.push(Event::computed(key, value, time.max(self.earliest)));
+                out.push(Event::by_clock(key, value, time.max(earliest)));
             }
         }
         pass.put(RESULTS, out);

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use super::RESULTS;
-use super::expiry::Deleted;
-use super::row_times::RowTimes;
-use super::time_order::{Sides, TableInput};
+use super::row_times::{RisingTimes, RowTimes};
+use super::version_1::{OldDeletes, OldEvents};
+use super::{LEFT, RESULTS, RIGHT};
 use crate::error::{Result, catch_panic};
 use crate::state::{Cache, Persist};
-use crate::task::{Event, Pass, Side, Step};
-use crate::topology::{Edge, Node, Rows};
+use crate::task::{Event, HeldEvents, Pass, Side, Sorter, Step};
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Key, Stored, Value};
 
 type Combine<L, R, W> = Arc<dyn Fn(Option<&L>, Option<&R>) -> Option<W> + Send + Sync>;
@@ -23,69 +22,87 @@ pub(crate) fn node<K: Key, L: Value + Stored, R: Value + Stored, W: Value + Part
         Ok(TableJoin::<K, L, R, W> {
             left: Cache::new(setup, 0),
             right: Cache::new(setup, 1),
-            times: Times {
-                rows: RowTimes::new(setup, 2),
-                gone: Deleted::open(setup, 3)?,
-            },
-            inputs: [4, 5].map(|number| TableInput::new(setup, number)),
-            waiting: Sides::open(setup, [6, 7], [8, 9])?,
+            times: RowTimes::new(setup, 2),
+            inputs: [4, 5].map(|number| RisingTimes::new(setup, number)),
+            sorter: Sorter::open(setup)?,
+            old_deletes: OldDeletes::open(setup, 3)?,
+            old_left: OldEvents::if_in_time_order(setup, 6, 7)?,
+            old_right: OldEvents::if_in_time_order(setup, 8, 9)?,
             combine: Arc::clone(&combine),
         })
     });
-    node.sortable().with_rows(Rows::Derives)
+    node.sortable()
+        .ordered(Ordering::IfExact)
+        .with_rows(Rows::Derives)
 }
 
 struct TableJoin<K, L, R, W> {
     left: Cache<K, (), L>,
     right: Cache<K, (), R>,
-    times: Times<K>,
-    inputs: [TableInput<K>; 2],
-    waiting: Sides<K, Option<L>, Option<R>>,
-    combine: Combine<L, R, W>,
-}
-
-struct Times<K> {
     /// For the keys that a side has.
-    rows: RowTimes<K>,
-    gone: Deleted<K>,
+    times: RowTimes<K>,
+    inputs: [RisingTimes<K>; 2],
+    sorter: Sorter<K, Option<L>, Option<R>>,
+    old_deletes: OldDeletes<K>,
+    old_left: Option<OldEvents<K, Option<L>>>,
+    old_right: Option<OldEvents<K, Option<R>>>,
+    combine: Combine<L, R, W>,
 }
 
 impl<K: Key, L: Value + Stored, R: Value + Stored, W: Value + PartialEq> Step
     for TableJoin<K, L, R, W>
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let mut left_changes = pass.take(0);
+        let mut right_changes = pass.take(1);
+        self.inputs[0].raise(pass.store, &mut left_changes)?;
+        self.inputs[1].raise(pass.store, &mut right_changes)?;
+        if let (Some(old_left), Some(old_right)) = (&mut self.old_left, &mut self.old_right) {
+            old_left.move_to(pass, &mut left_changes)?;
+            old_right.move_to(pass, &mut right_changes)?;
+        }
+        self.old_deletes.drop_all(pass)?;
+        self.sorter.admit_both(pass, left_changes, right_changes)?;
         let Self {
             left,
             right,
             times,
-            inputs,
-            waiting,
             combine,
+            ..
         } = self;
-        let arrived = (inputs[0].take(pass, 0)?, inputs[1].take(pass, 1)?);
-        let (mut admitted, mut out) = (waiting.admit(pass, arrived.0, arrived.1)?, Vec::new());
-        while let Some(side) = waiting.next(pass, &mut admitted)? {
+        let keys = pass.order_keys();
+        let mut out = Vec::new();
+        while let Some(side) = self.sorter.next_side(pass)? {
             out.extend(match side {
-                Side::Left(change) => {
+                Side::Left(mut change) => {
+                    keys.of_input(&mut change.order, LEFT);
                     apply(pass, change, left, right, times, |l, r| combine(l, r))?
                 }
-                Side::Right(change) => {
+                Side::Right(mut change) => {
+                    keys.of_input(&mut change.order, RIGHT);
                     apply(pass, change, right, left, times, |r, l| combine(l, r))?
                 }
             });
         }
-        times.gone.forget(pass)?;
         pass.put(RESULTS, out);
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        let Times { rows, gone } = &mut self.times;
-        let mut caches: Vec<&mut dyn Persist> =
-            vec![&mut self.left, &mut self.right, rows.cache(), gone.cache()];
-        caches.extend(self.inputs.iter_mut().filter_map(TableInput::cache));
-        caches.extend(self.waiting.caches());
+        let mut caches: Vec<&mut dyn Persist> = vec![
+            &mut self.left,
+            &mut self.right,
+            self.times.cache(),
+            self.old_deletes.cache(),
+        ];
+        caches.extend(self.inputs.iter_mut().filter_map(RisingTimes::cache));
+        caches.extend(self.old_left.iter_mut().flat_map(OldEvents::caches));
+        caches.extend(self.old_right.iter_mut().flat_map(OldEvents::caches));
         caches
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }
 
@@ -95,7 +112,7 @@ fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
     change: Event<K, Option<A>>,
     own: &mut Cache<K, (), A>,
     other: &mut Cache<K, (), B>,
-    times: &mut Times<K>,
+    times: &mut RowTimes<K>,
     combine: impl Fn(Option<&A>, Option<&B>) -> Option<W>,
 ) -> Result<Option<Event<K, Option<W>>>> {
     let (mut event, row) = change.split();
@@ -110,13 +127,11 @@ fn apply<K: Key, A: Stored, B: Stored, W: PartialEq>(
     // A program that panics on the old row must still be able to replace it.
     let is_same = catch_panic(|| result(old.as_ref().map(|(_, row)| row)) == new) == Ok(true);
     // A row without a partner gives no result, but the next result builds on it.
-    if !is_same || pass.step().needs.time {
-        times.gone.raise(pass, &mut event)?;
-        times.rows.raise(pass.store, &mut event)?;
+    if !is_same || pass.step().needs.is_exact() {
+        times.raise(pass.store, &mut event)?;
     }
     if is_gone {
-        times.rows.forget(pass.store, &event.key)?;
-        times.gone.note(pass, &event.key, event.time)?;
+        times.forget(pass.store, &event.key)?;
     }
     Ok((!is_same).then(|| event.with(new)))
 }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::lookup::Combine;
-use super::reorder::Reorder;
+use super::version_1::OldEvents;
 use super::versions::Versions;
 use super::{LATE, RESULTS};
 use crate::error::Result;
 use crate::state::{Cache, Persist};
-use crate::task::{Pass, Step};
-use crate::topology::{Edge, Node, Rows};
+use crate::task::{Event, HeldEvents, Pass, Side, Sorter, Step};
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Key, LateReason, Stored, Time, Value};
 
 /// The output with all changes that are not late, including those older than the newest.
@@ -27,13 +27,15 @@ pub(crate) fn table<K: Key, V: Value + Stored>(
             history,
             last_wins,
             times: Cache::new(setup, 0),
-            value: std::marker::PhantomData,
+            sorter: Sorter::open(setup)?,
         })
     });
     Node {
-        needs_every_change: true,
         keeps_times: true,
-        ..node.timed().with_rows(Rows::Passes)
+        ..node
+            .timed()
+            .ordered(Ordering::IfExact)
+            .with_rows(Rows::Passes)
     }
 }
 
@@ -41,13 +43,15 @@ struct Newest<K, V> {
     history: Duration,
     last_wins: bool,
     times: Cache<K, Time, ()>,
-    value: std::marker::PhantomData<V>,
+    sorter: Sorter<K, Option<V>>,
 }
 
 impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let (mut newest, mut all) = (Vec::new(), Vec::new());
-        for mut change in pass.take::<K, Option<V>>(0) {
+        let changes = pass.take(0);
+        self.sorter.admit(pass, changes)?;
+        while let Some(mut change) = self.sorter.next(pass)? {
             let known = self.times.get(pass.store, &change.key)?;
             let known = known.map_or(Time::MIN, |(time, ())| *time);
             if self.last_wins {
@@ -55,9 +59,9 @@ impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
             }
             let is_newest = known <= change.time;
             // The newest change of a key is its current row, however old it is.
-            let is_expired = change.time < pass.before.held_back(self.history);
-            if is_expired && !is_newest && pass.fill.is_none() {
-                pass.late(LATE, change, LateReason::HistoryExpired)?;
+            let oldest = pass.own_watermark(&change) - self.history;
+            if change.time < oldest && !is_newest && pass.fill.is_none() {
+                pass.late(LATE, change, LateReason::HistoryExpired, oldest)?;
                 continue;
             }
             if is_newest {
@@ -75,6 +79,10 @@ impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![&mut self.times]
     }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
+    }
 }
 
 /// Joins each event with the value that the table had at the event's time.
@@ -89,13 +97,17 @@ pub(crate) fn lookup<K: Key, V: Value + Stored, R: Value + Stored, W: Value>(
             history,
             time_to_live: setup.time_to_live,
             versions: Versions::new(setup, [0, 3, 4]),
-            waiting: Reorder::open(setup, 1, 2)?,
+            sorter: Sorter::open(setup)?,
+            old_events: OldEvents::open(setup, 1, 2)?,
             combine: Arc::clone(&combine),
         })
     });
     Node {
         definition: "with_table, versioned".to_owned(),
-        ..node.timed().with_rows(Rows::LooksUpVersions)
+        ..node
+            .timed()
+            .ordered(Ordering::ByEventTime)
+            .with_rows(Rows::LooksUpVersions)
     }
 }
 
@@ -103,46 +115,72 @@ struct AsOf<K, V, R, W> {
     history: Duration,
     time_to_live: Option<Duration>,
     versions: Versions<K, R>,
-    waiting: Reorder<K, V>,
+    sorter: Sorter<K, V, Option<R>>,
+    old_events: OldEvents<K, V>,
     combine: Combine<V, R, W>,
+}
+
+impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> AsOf<K, V, R, W> {
+    /// The events that have arrived, without those whose versions are no longer kept.
+    fn take_on_time(&self, pass: &mut Pass<'_>, kept_from: Time) -> Result<Vec<Event<K, V>>> {
+        let mut on_time = Vec::new();
+        for event in pass.take::<K, V>(0) {
+            let is_late = event.time < pass.own_watermark(&event) - self.history;
+            if !is_late && event.time >= kept_from {
+                on_time.push(event);
+                continue;
+            }
+            if !is_late {
+                pass.count_straggler();
+            }
+            let watermark = pass.watermark_of(&event);
+            pass.late(LATE, event, LateReason::HistoryExpired, watermark)?;
+        }
+        Ok(on_time)
+    }
+
+    fn look_up(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<Option<Event<K, W>>> {
+        let (event, value) = event.split();
+        let version = self.versions.row_at(pass.store, &event.key, event.time)?;
+        // The delete of a row that has expired may come after this event.
+        let lives = |since: Time| self.time_to_live.is_none_or(|it| event.time < since + it);
+        let row = version
+            .filter(|(since, _)| lives(*since))
+            .map(|(_, row)| row);
+        let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
+        Ok(result.flatten().map(|result| event.with(result)))
+    }
 }
 
 impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let oldest = pass.history_start(self.history);
-        // A pass may have left events that the watermark has passed by more than the history.
-        let needed_from = oldest.min(self.waiting.oldest());
-        for change in pass.take::<K, Option<R>>(1) {
-            let version = (change.time, change.value);
-            (self.versions).insert(pass.store, &change.key, version, needed_from)?;
-        }
-        for event in pass.take::<K, V>(0) {
-            if event.time < oldest {
-                pass.late(LATE, event, LateReason::HistoryExpired)?;
-            } else {
-                self.waiting.push(pass, event)?;
-            }
-        }
+        let kept_from = pass.history_start(self.history);
+        let mut events = self.take_on_time(pass, kept_from)?;
+        self.old_events.move_to(pass, &mut events)?;
+        let changes = pass.take(1);
+        self.sorter.admit_both(pass, events, changes)?;
         let mut out = Vec::new();
-        // While a task fills, the later steps do not run.
-        while pass.fill.is_none()
-            && let Some(event) = self.waiting.pop(pass, pass.watermark)?
-        {
-            let (event, value) = event.split();
-            let version = self.versions.row_at(pass.store, &event.key, event.time)?;
-            // A row that is replaced before the watermark passes its span gets no delete.
-            let lives = |since: Time| self.time_to_live.is_none_or(|it| event.time < since + it);
-            let row = version.and_then(|(since, row)| lives(since).then_some(row));
-            let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
-            out.extend(result.flatten().map(|result| event.with(result)));
+        while let Some(side) = self.sorter.next_side(pass)? {
+            match side {
+                Side::Left(event) => out.extend(self.look_up(pass, event)?),
+                Side::Right(change) => {
+                    let version = (change.time, change.value);
+                    self.versions
+                        .insert(pass.store, &change.key, version, kept_from)?;
+                }
+            }
         }
         pass.put(RESULTS, out);
         Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        let [events, carried] = self.waiting.caches();
+        let [events, carried] = self.old_events.caches();
         let [newest, older, ends] = self.versions.caches();
         vec![newest, events, carried, older, ends]
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }

@@ -1,78 +1,93 @@
-//! The events that go through a task's steps together.
+//! The events that go through a task's operators together.
 
 use std::any::Any;
 
 use highwater_proto::batch::Record;
 
 use crate::Time;
+use crate::metadata::Carried;
+use crate::time::{AT_ONCE, OrderKey, order_at};
 
 /// A `Vec<Event<K, V>>`. The typed builder guarantees that writer and reader agree on the types.
 pub(crate) type Events = Box<dyn Any + Send>;
 
-/// What an event stems from. It is valid until the chunk has passed all steps.
+/// What the events of one pass stem from.
+#[derive(Default)]
+pub(super) struct Chunk {
+    arrivals: Vec<Arrival>,
+    /// The places and headers of events that do not have those of their records.
+    carried: Vec<Carried>,
+    has_headers: bool,
+}
+
+/// A record of the chunk. It is kept in case its event turns out late or fails.
+#[derive(Clone)]
+pub(super) struct Arrival {
+    /// The index of the task's input.
+    pub(super) input: usize,
+    pub(super) record: Record,
+}
+
+/// Indexes into the [`Chunk`]. They are valid until the chunk has passed all operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Origin {
-    /// The index of its record in the chunk.
-    pub(super) record: u32,
-    /// The index of its place and headers, if they are not those of that record.
-    pub(super) carried: u32,
-    pub(super) turn: Turn,
-}
-
-/// An event's place in the order of a chunk, by which branches that meet again restore that order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
-    /// The index of the step that has numbered the event.
-    step: u32,
-    number: u32,
-}
-
-impl Turn {
-    /// The step for all records. A stage begins with a source, so no other has this index.
-    const RECORDS: u32 = 0;
-    const NONE: Self = Self {
-        step: u32::MAX,
-        number: u32::MAX,
-    };
+    record: u32,
+    carried: u32,
 }
 
 impl Origin {
-    /// For events that a timer or a commit produced, or that a step has held.
+    /// For events that a timer or a commit has produced.
     pub(crate) const NONE: Self = Self {
         record: u32::MAX,
         carried: u32::MAX,
-        turn: Turn::NONE,
     };
-
-    #[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
-    pub(super) fn of_record(index: usize) -> Self {
-        Self {
-            record: index as u32,
-            turn: Turn {
-                step: Turn::RECORDS,
-                number: index as u32,
-            },
-            ..Self::NONE
-        }
-    }
 
     pub(super) fn has_record(self) -> bool {
         self.record != u32::MAX
     }
-
-    pub(super) fn arrival(self, arrivals: &[Arrival]) -> Option<&Arrival> {
-        arrivals.get(self.record as usize)
-    }
 }
 
-/// A record of the chunk. It is kept in case it turns out late or dead.
-pub(super) struct Arrival {
-    pub(super) input: usize,
-    pub(super) record: Record,
-    /// The task's watermark just before this record.
-    pub(super) watermark: Time,
-    /// It changes a table, and older events that look it up are still to come.
-    pub(super) is_early: bool,
+#[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
+impl Chunk {
+    #[inline]
+    pub(super) fn add(&mut self, arrival: Arrival) -> Origin {
+        let record = self.arrivals.len() as u32;
+        self.has_headers |= !arrival.record.headers.is_empty();
+        self.arrivals.push(arrival);
+        Origin {
+            record,
+            ..Origin::NONE
+        }
+    }
+
+    /// `origin` with another place and other headers.
+    pub(super) fn carry(&mut self, origin: Origin, carried: Carried) -> Origin {
+        let index = self.carried.len() as u32;
+        self.carried.push(carried);
+        Origin {
+            carried: index,
+            ..origin
+        }
+    }
+
+    pub(super) fn arrival(&self, origin: Origin) -> Option<&Arrival> {
+        self.arrivals.get(origin.record as usize)
+    }
+
+    pub(super) fn carried(&self, origin: Origin) -> Option<&Carried> {
+        self.carried.get(origin.carried as usize)
+    }
+
+    /// Whether no event has headers.
+    pub(super) fn is_bare(&self) -> bool {
+        !self.has_headers && self.carried.is_empty()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.arrivals.clear();
+        self.carried.clear();
+        self.has_headers = false;
+    }
 }
 
 #[derive(Clone)]
@@ -80,21 +95,58 @@ pub(crate) struct Event<K, V> {
     pub(crate) key: K,
     pub(crate) value: V,
     pub(crate) time: Time,
+    pub(crate) order: OrderKey,
     pub(crate) origin: Origin,
 }
 
 impl<K, V> Event<K, V> {
-    pub(crate) fn computed(key: K, value: V, time: Time) -> Self {
+    /// An event that has no record.
+    pub(crate) fn computed(key: K, value: V, time: Time, order: OrderKey) -> Self {
         Self {
             key,
             value,
             time,
+            order,
             origin: Origin::NONE,
+        }
+    }
+
+    /// An event that has no record and no place in the order, because the wall clock or a commit
+    /// has decided when it occurs.
+    pub(crate) fn by_clock(key: K, value: V, time: Time) -> Self {
+        Self::computed(key, value, time, order_at(AT_ONCE))
+    }
+
+    pub(crate) fn stream_time(&self) -> Time {
+        Time::from_millis(self.order.position.time_ms)
+    }
+
+    /// Another result of the same cause.
+    pub(crate) fn sibling<W>(&self, value: W, order: OrderKey) -> Event<K, W>
+    where
+        K: Clone,
+    {
+        Event {
+            key: self.key.clone(),
+            value,
+            time: self.time,
+            order,
+            origin: self.origin,
         }
     }
 
     pub(crate) fn with<W>(self, value: W) -> Event<K, W> {
         self.map(|_, _| value)
+    }
+
+    pub(crate) fn with_key<J>(self, key: J) -> Event<J, V> {
+        Event {
+            key,
+            value: self.value,
+            time: self.time,
+            order: self.order,
+            origin: self.origin,
+        }
     }
 
     pub(crate) fn map<W>(self, change: impl FnOnce(&K, V) -> W) -> Event<K, W> {
@@ -103,67 +155,26 @@ impl<K, V> Event<K, V> {
             key: self.key,
             value,
             time: self.time,
+            order: self.order,
             origin: self.origin,
         }
     }
 
     /// Separates the value from the rest.
     pub(crate) fn split(self) -> (Event<K, ()>, V) {
-        (
-            Event {
-                key: self.key,
-                value: (),
-                time: self.time,
-                origin: self.origin,
-            },
-            self.value,
-        )
+        let rest = Event {
+            key: self.key,
+            value: (),
+            time: self.time,
+            order: self.order,
+            origin: self.origin,
+        };
+        (rest, self.value)
     }
 }
 
+/// An event of one of an operator's two inputs.
 pub(crate) enum Side<K, L, R> {
     Left(Event<K, L>),
     Right(Event<K, R>),
-}
-
-/// Gives a turn to each result of a step that has none: that of the next event with one, or else a
-/// number of the step's own. The step has given `given` events before these.
-#[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
-pub(super) fn give_turns<K, V>(events: &mut [Event<K, V>], step: usize, given: usize) {
-    let mut next = None;
-    for (index, Event { origin, .. }) in events.iter_mut().enumerate().rev() {
-        if origin.turn == Turn::NONE {
-            origin.turn = next.unwrap_or(Turn {
-                step: step as u32,
-                number: (given + index) as u32,
-            });
-        } else {
-            next = Some(origin.turn);
-        }
-    }
-}
-
-/// The events of two inputs in the order of their turns, with records first. The right one goes
-/// first in a tie, and where nothing tells the order of two steps' events.
-pub(crate) fn interleave<K, L, R>(
-    left: Vec<Event<K, L>>,
-    right: Vec<Event<K, R>>,
-) -> impl Iterator<Item = Side<K, L, R>> {
-    let (mut left, mut right) = (left.into_iter(), right.into_iter());
-    // The step that has numbered the last right event.
-    let mut passed = Turn::RECORDS;
-    std::iter::from_fn(move || {
-        let Some(other) = right.as_slice().first().map(|event| event.origin.turn) else {
-            return left.next().map(Side::Left);
-        };
-        let goes_first = |own: Turn| match own.step == other.step {
-            true => own.number < other.number,
-            false => own.step == Turn::RECORDS || own.step == passed,
-        };
-        if (left.as_slice().first()).is_some_and(|event| goes_first(event.origin.turn)) {
-            return left.next().map(Side::Left);
-        }
-        passed = other.step;
-        right.next().map(Side::Right)
-    })
 }

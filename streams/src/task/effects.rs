@@ -8,6 +8,7 @@ use std::time::Duration;
 use highwater_proto::batch::{Header, NewRecord, Record};
 use highwater_streams_plan::{headers, topics};
 
+use super::chunk::Arrival;
 use super::input::{Input, NULL_VALUE};
 use super::outbox::Outbox;
 use crate::error::{Error, Result};
@@ -29,6 +30,8 @@ const MAX_JSON_BYTES: usize = 64 << 10;
 pub(crate) struct Tolerance {
     pub(crate) on_unreadable: OnUnreadable,
     pub(crate) max_dead_per_thousand: usize,
+    /// An event for a result that `run_to_end` has closed is late, and does not end the app.
+    pub(crate) allows_late_after_end: bool,
 }
 
 #[derive(Default)]
@@ -37,14 +40,14 @@ pub(crate) struct Counts {
     pub(crate) records: u64,
     pub(crate) late: BTreeMap<LateReason, u64>,
     pub(crate) dead: u64,
+    /// Events that came too late to be handled in their order.
+    pub(crate) stragglers: u64,
     /// Watermarks written to moved topics at the commit.
     pub(crate) marks: u32,
     /// For each step that wrote to the late or dead topic, that topic and the first reason.
     pub(crate) set_aside: BTreeMap<String, (String, String)>,
     /// A sentence about the first old record that has failed in a fill.
     pub(crate) left_out: Option<String>,
-    /// By topic, the records that are not in the partitions of their keys.
-    pub(crate) misplaced: BTreeMap<Arc<str>, u64>,
     /// By the index of the step: the events that it has taken, and the time that it has run.
     pub(crate) steps: Vec<(u64, Duration)>,
 }
@@ -62,17 +65,56 @@ impl Counts {
 /// What a task remembers of failed records when it is rolled back.
 #[derive(Default)]
 pub(crate) struct Quarantine {
-    /// The step and the message for each record that made a step panic, by input and offset.
-    pub(super) panics: BTreeMap<(usize, u64), (String, String)>,
+    /// The records that made a step panic, by input and offset.
+    pub(super) panics: BTreeMap<(usize, u64), Panic>,
     /// The offsets that count towards the limit, by topic.
     recently_dead: BTreeMap<String, BTreeSet<u64>>,
 }
 
+pub(super) struct Panic {
+    step_index: usize,
+    step: String,
+    cause: String,
+    /// Its dead letter is written since the last rollback.
+    is_skipped: bool,
+    /// A commit with that letter is on its way.
+    is_sealed: bool,
+}
+
+impl Panic {
+    pub(super) fn new(step_index: usize, step: &str, cause: String) -> Self {
+        Self {
+            step_index,
+            step: step.to_owned(),
+            cause,
+            is_skipped: false,
+            is_sealed: false,
+        }
+    }
+}
+
 impl Quarantine {
+    /// Whether a dead letter for a panic is not committed yet.
+    pub(super) fn has_skipped(&self) -> bool {
+        self.panics.values().any(|panic| panic.is_skipped)
+    }
+
+    pub(super) fn roll_back(&mut self) {
+        for panic in self.panics.values_mut() {
+            panic.is_skipped = false;
+            panic.is_sealed = false;
+        }
+    }
+
+    pub(super) fn seal(&mut self) {
+        for panic in self.panics.values_mut() {
+            panic.is_sealed = panic.is_skipped;
+        }
+    }
+
     /// Forgets what no longer matters once an input is committed up to `offset`.
-    pub(super) fn committed(&mut self, input: usize, topic: &str, offset: u64) {
-        self.panics
-            .retain(|(of, at), _| *of != input || *at >= offset);
+    pub(super) fn committed(&mut self, topic: &str, offset: u64) {
+        self.panics.retain(|_, panic| !panic.is_sealed);
         if let Some(dead) = self.recently_dead.get_mut(topic) {
             *dead = dead.split_off(&offset.saturating_sub(POISON_SPAN));
         }
@@ -115,6 +157,30 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
+    /// Whether a record has made a step panic that `is_reached` accepts by its index. The record
+    /// then goes to the dead topic, once for all its events.
+    #[inline]
+    pub(super) fn skips_poison(
+        &mut self,
+        input: &Input,
+        arrival: &Arrival,
+        now: Time,
+        is_reached: impl FnOnce(usize) -> bool,
+    ) -> Result<bool> {
+        let place = (arrival.input, arrival.record.offset.0);
+        let panic = self.quarantine.panics.get_mut(&place);
+        let Some(panic) = panic.filter(|panic| is_reached(panic.step_index)) else {
+            return Ok(false);
+        };
+        if !panic.is_skipped {
+            panic.is_skipped = true;
+            let step = panic.step.clone();
+            let cause = panic.cause.clone();
+            self.dead(&step, input, &arrival.record, &cause, Vec::new(), now)?;
+        }
+        Ok(true)
+    }
+
     /// Sends a record that failed to the dead topic, unless too many have.
     pub(super) fn dead(
         &mut self,

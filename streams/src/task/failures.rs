@@ -5,22 +5,37 @@ use highwater_streams_plan::{headers, topics};
 
 use super::Pass;
 use super::chunk::{Arrival, Event};
-use super::effects::{Letter, header, shown_key};
+use super::effects::{Letter, Panic, header, shown_key};
 use crate::error::{Error, Result, catch_panic};
 use crate::topic::key_bytes;
-use crate::{BoxError, Key, Late, LateReason, Stored, Value};
+use crate::topology::PlannedStep;
+use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
 
 impl Pass<'_> {
     /// Remembers the record that has made the step panic. Without one, the app ends.
     pub(super) fn blame(self, cause: String) -> Result<()> {
         let step = &self.step().node.name;
-        let Some(arrival) = self.origin.arrival(self.arrivals) else {
+        let Some(arrival) = self.chunk.arrival(self.origin) else {
             return Err(Error::step(step, cause));
         };
         let place = (arrival.input, arrival.record.offset.0);
         let panics = &mut self.effects.quarantine.panics;
-        panics.insert(place, (step.clone(), cause));
+        panics.insert(place, Panic::new(self.index, step, cause));
         Ok(())
+    }
+
+    /// Whether a held event has made this step or a later one panic, so that the sorter drops it.
+    /// Steps that have had the event already keep what they made of it.
+    #[inline]
+    pub(super) fn skips_poison(&mut self, arrival: &Arrival) -> Result<bool> {
+        let input = &self.inputs[arrival.input];
+        let is_reached = |step| leads_to(self.steps, self.index, step);
+        let skips = self
+            .effects
+            .skips_poison(input, arrival, self.now.wall, is_reached)?;
+        // A commit must get past this event before the next one can panic.
+        self.is_cut_short |= skips;
+        Ok(skips)
     }
 
     /// Calls a user function that changes no state. If it fails, see [`Pass::fail`]. A panic is
@@ -42,11 +57,11 @@ impl Pass<'_> {
         }
     }
 
-    /// Sends an event's record to the dead topic. An event that was computed or held has none, and
+    /// Sends an event's record to the dead topic. An event that was computed has none, and
     /// exists only in the state of the last commit. So the app ends, which keeps that state.
     pub(super) fn fail<K: Key, V>(&mut self, event: &Event<K, V>, cause: &str) -> Result<()> {
         let step = &self.step().node.name;
-        if let Some(Arrival { input, record, .. }) = event.origin.arrival(self.arrivals) {
+        if let Some(Arrival { input, record }) = self.chunk.arrival(event.origin) {
             let input = &self.inputs[*input];
             let notes = vec![match self.step().is_deduplicated {
                 true => header(headers::DEDUPLICATED, ""),
@@ -59,7 +74,7 @@ impl Pass<'_> {
         let mut buffer = Vec::new();
         let key = shown_key(key_bytes(&event.key, &mut buffer));
         let cause = format!(
-            "{cause}. The event (key {key:?}, time {}) was computed or held back, so it has no \
+            "{cause}. The event (key {key:?}, time {}) was computed, so it has no \
              record to set aside; it comes again at the next start",
             event.time
         );
@@ -67,15 +82,20 @@ impl Pass<'_> {
     }
 
     /// Sends a late event to an output, or to the late topic if the program does not read that.
+    /// `closed` is the time that the event was behind.
     pub(crate) fn late<K: Key, V: Value + Stored>(
         &mut self,
         output: usize,
-        event: Event<K, V>,
+        mut event: Event<K, V>,
         reason: LateReason,
+        closed: Time,
     ) -> Result<()> {
         *self.effects.counts.late.entry(reason).or_default() += 1;
-        let watermark = self.before;
+        let watermark = self.own_watermark(&event).max(closed);
         if self.is_read(output) {
+            if self.step().node.retimes {
+                event.order = self.order_keys().retimed(&event.order, closed);
+            }
             self.put(
                 output,
                 vec![event.map(|_, value| Late {
@@ -93,8 +113,8 @@ impl Pass<'_> {
         ];
         let mut buffer = Vec::new();
         let value;
-        let letter = match event.origin.arrival(self.arrivals) {
-            Some(Arrival { input, record, .. }) if !self.inputs[*input].is_moved() => {
+        let letter = match self.chunk.arrival(event.origin) {
+            Some(Arrival { input, record }) if !self.inputs[*input].is_moved() => {
                 let input = &self.inputs[*input];
                 Letter::Read { input, record }
             }
@@ -113,6 +133,12 @@ impl Pass<'_> {
         self.effects
             .set_aside(&topic, step, letter, reason.as_str(), notes, self.now.wall)
     }
+}
+
+/// Whether the events of step `from` reach step `to`, or the two are the same.
+fn leads_to(steps: &[PlannedStep], from: usize, to: usize) -> bool {
+    let mut sources = steps[to].node.inputs.iter().map(|edge| edge.from.node);
+    from == to || sources.any(|source| source >= from && leads_to(steps, from, source))
 }
 
 /// JSON, or MessagePack for what JSON cannot hold, such as a map whose keys are pairs.

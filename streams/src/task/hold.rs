@@ -7,7 +7,6 @@ use highwater_streams_plan::{Hold, HoldReason};
 use super::{Input, Task};
 use crate::Time;
 use crate::time::{Now, Wait};
-use crate::topology::{Node, Rows};
 
 /// A watermark that has stood still for this long is worth a warning.
 const STILL_FOR: Duration = Duration::from_secs(10);
@@ -21,45 +20,39 @@ pub(crate) struct Advice {
 
 impl Task {
     /// The input with the lowest watermark, if a step or another app depends on that.
-    fn slowest_input(&self, now: Now) -> Option<&Input> {
-        let bounds = self.bounds(now);
+    fn slowest_input(&self) -> Option<&Input> {
         let counting = self.inputs.iter().filter(|input| input.counts);
-        counting.min_by_key(|input| (!input.is_awaited(), input.bounds(now).hold_on(bounds)))
+        counting.min_by_key(|input| (!input.is_awaited(), input.timing.watermark()))
     }
 
     pub(crate) fn held_by(&self, now: Now) -> Option<Hold> {
-        let slowest = self.slowest_input(now)?;
+        let slowest = self.slowest_input()?;
         self.stage().time_matters().then(|| Hold {
             topic: slowest.topic.to_string(),
             partition: self.id.partition,
             since_ms: self.watermark_rose_at.as_millis(),
             reason: match slowest.has_head() || slowest.has_ended() {
                 true => HoldReason::Oldest,
-                false => slowest.timing.hold_reason(self.bounds(now), now),
+                false => slowest.timing.hold_reason(now),
             },
         })
     }
 
-    /// For the end of a bounded run: names an empty partition that keeps state from expiring.
-    pub(crate) fn advice_at_end(&mut self, now: Now) -> Option<String> {
-        if std::mem::replace(&mut self.has_advised_at_end, true) {
+    /// For the end of `catch_up`: names an empty partition that keeps all windows open.
+    pub(crate) fn advice_at_end(&mut self) -> Option<String> {
+        if std::mem::replace(&mut self.has_advised_at_end, true) || self.drains {
             return None;
         }
-        let mut steps = self.effects.plan.stages.iter().flat_map(|it| &it.steps);
-        let expires =
-            |node: &Node| node.time_to_live.is_some() || node.rows == Rows::LooksUpVersions;
         let is_empty = |input: &&Input| {
-            let has_no_time = input.lasting_bounds(now).hold == Time::MIN;
+            let has_no_time = input.timing.watermark() == Time::MIN && input.position == 0;
             has_no_time && !input.is_moved() && self.stage().steps[input.step].needs.time
         };
         let input = self.inputs.iter().find(is_empty)?;
-        steps.any(|it| expires(&it.node)).then(|| {
-            format!(
-                "{}/{} has had no event, and a later run may find old ones there. So nothing that \
-                 depends on its time has expired. `Topic::idle_after` lets time go on without it",
-                input.topic, self.id.partition
-            )
-        })
+        Some(format!(
+            "{}/{} has had no event, and a later run may find old ones there. So no window that \
+             depends on its time has closed. `Topic::idle_after` lets time go on without it",
+            input.topic, self.id.partition
+        ))
     }
 
     pub(crate) fn advice(&self, now: Now) -> Option<Advice> {
@@ -70,11 +63,8 @@ impl Task {
                 is_urgent: false,
             });
         }
-        let input = self.slowest_input(now).filter(|input| !input.has_head())?;
+        let input = self.slowest_input().filter(|input| !input.has_head())?;
         let wait = input.timing.wait(now)?;
-        if wait != Wait::Writers && input.bounds(now).is_idle() {
-            return None;
-        }
         let place = format!("{}/{}", input.topic, self.id.partition);
         let is_still = self.watermark_rose_at + STILL_FOR <= now.wall;
         let time_matters = self.stage().time_matters();

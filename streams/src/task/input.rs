@@ -1,5 +1,6 @@
 //! One partition that a task reads: its buffered batches, its position and its watermark.
 
+mod bounds;
 mod fetching;
 
 use std::collections::VecDeque;
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use highwater_client::partition_of_key;
 use highwater_proto::batch::{Record, Records};
 
+use self::bounds::Following;
 use self::fetching::Fetching;
 use super::chunk::{Events, Origin};
 use super::timing::Timing;
@@ -17,7 +19,7 @@ use super::{MAX_BATCH_BYTES, Opening, Progress, Setup};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
 use crate::host::Host;
-use crate::time::{Bounds, Mark, Now, Provisional, TopicTime};
+use crate::time::{Mark, Now, OrderKey};
 use crate::topology::{FetchFor, Reading, ToJson};
 
 /// An input asks for more batches while it holds less than this.
@@ -35,18 +37,19 @@ pub(crate) trait Source: Send {
     /// Decodes a record. An event is held until `accept` or the next `decode`.
     fn decode(&mut self, record: &Record) -> Result<Decoded>;
     /// Adds the event decoded last to the chunk.
-    fn accept(&mut self, time: Time, origin: Origin);
+    fn accept(&mut self, time: Time, order: OrderKey, origin: Origin);
     /// Takes the chunk. The next one reuses the memory of `previous`.
     fn take(&mut self, previous: Option<Events>) -> Option<Events>;
 }
 
 pub(crate) enum Decoded {
     Event(Time),
+    /// An event of a repartition topic that has brought its order key along.
+    OrderedEvent(Time, OrderKey),
     Mark {
         sender: u16,
         mark: Mark,
-        frontier: Time,
-        provisional: Option<Provisional>,
+        has_lag: bool,
     },
     Unreadable(String),
     /// The program leaves it out.
@@ -58,12 +61,18 @@ pub(crate) struct Input {
     /// The offset after the last processed record.
     pub(crate) position: u64,
     /// The index of its source in the stage's steps.
-    pub(super) step: usize,
+    pub(crate) step: usize,
+    partition: u32,
     pub(super) is_table: bool,
-    /// It goes before other inputs at the same time, because its events change a table.
-    pub(super) has_rows: bool,
-    /// Its events look up a table.
-    pub(super) has_lookups: bool,
+    /// Its place among the inputs at one stream time.
+    pub(super) rank: u16,
+    /// How far its watermark is behind its stream time.
+    disorder: Duration,
+    following: Following,
+    /// Its bounds can follow those of other partitions.
+    has_neighbours: bool,
+    /// In a backlog it does not run far ahead of the task's other inputs.
+    pub(super) is_aligned: bool,
     /// It goes before other inputs whatever the times.
     pub(super) goes_first: bool,
     /// The task's watermark depends on it.
@@ -93,8 +102,6 @@ pub(crate) struct Input {
     backlog_end: u64,
     /// The time that it had reached when the task looked last, and since when.
     reached: (Time, Duration),
-    /// The leader has confirmed the end since [`Input::await_confirmation`].
-    is_end_confirmed: bool,
     /// A high watermark that the position has not reached yet, and when it was asked for.
     unconfirmed: Option<(u64, Now)>,
     /// The offset at which a bounded run or a fill stops.
@@ -123,14 +130,21 @@ impl Input {
         }
         let needs = planned.needs;
         let is_checked = needs.placed_keys && reading.moved_format.is_none() && topic.checks_keys;
-        let timing = Timing::open(plan, (planned, reading), store, progress, now)?;
+        let timing = Timing::open(plan, reading, store, progress, now)?;
+        let wait = topic.time.max_delay.unwrap_or(plan.straggler_wait);
+        let neighbours = &planned.neighbours;
         Ok(Self {
             topic: Arc::clone(&topic.name),
             position: progress.offset,
             step,
             is_table: reading.is_table,
-            has_rows: reading.is_table || (needs.rows && !needs.lookups),
-            has_lookups: needs.lookups,
+            partition: opening.id.partition,
+            rank: planned.rank,
+            disorder: planned.disorder,
+            following: Following::new(wait, plan.writers.contains_key(&*topic.name)),
+            has_neighbours: !neighbours.for_frontier.is_empty()
+                || !neighbours.for_watermark.is_empty(),
+            is_aligned: counts || needs.order,
             goes_first: planned.goes_first,
             counts,
             source: (reading.source)(&Setup::new(planned, store)),
@@ -151,7 +165,6 @@ impl Input {
             received: progress.offset,
             is_caught_up: false,
             backlog_end: u64::MAX,
-            is_end_confirmed: false,
             unconfirmed: None,
             end,
         })
@@ -195,69 +208,16 @@ impl Input {
         self.backlog_end = self.backlog_end.min(self.received);
     }
 
-    /// The leader, asked at `asked`, reported this high watermark.
-    pub(crate) fn confirm_end(&mut self, high_watermark: u64, asked: Now, topic: TopicTime) {
-        let Timing::Partition(time) = &mut self.timing else {
-            return;
-        };
-        if self.position >= high_watermark {
-            time.confirm_end(asked, topic);
-            (self.is_end_confirmed, self.unconfirmed) = (true, None);
-            return;
-        }
-        // A busy partition has always moved on when the answer comes.
-        if let Some((_, earlier)) = self.unconfirmed.take_if(|(end, _)| self.position >= *end) {
-            time.confirm_end(earlier, topic);
-        }
-        self.unconfirmed.get_or_insert((high_watermark, asked));
-    }
-
-    /// The apps that write the topic have this watermark at the input's position.
-    pub(crate) fn writers_reached(&mut self, watermark: Time) {
-        if let Timing::Partition(time) = &mut self.timing {
-            time.writers_reached(watermark);
-        }
-    }
-
-    /// For an idle input: whether that was confirmed since [`Input::await_confirmation`].
-    pub(super) fn is_confirmed(&self) -> bool {
-        match &self.timing {
-            _ if self.has_ended() || !self.counts => true,
-            Timing::Moved(moved) => moved.senders.have_all_reported(),
-            _ => self.is_end_confirmed,
-        }
-    }
-
-    pub(super) fn await_confirmation(&mut self) {
-        self.is_end_confirmed = false;
-        if let Timing::Moved(moved) = &mut self.timing {
-            moved.senders.await_marks();
-        }
-    }
-
-    pub(crate) fn leader_was_away(&mut self, now: Now) {
-        if let Timing::Partition(time) = &mut self.timing {
-            time.leader_was_away(now);
-        }
-    }
-
-    pub(crate) fn trust_clock(&mut self, now: Now) {
-        if let Timing::Partition(time) = &mut self.timing {
-            time.trust_clock(now);
-        }
-    }
-
-    pub(crate) fn raise_watermark(&mut self, watermark: Time) {
-        if let Timing::Partition(time) = &mut self.timing {
-            time.known.watermark = time.known.watermark.max(watermark);
-        }
-    }
-
     pub(super) fn end_at(&mut self, offset: u64) {
         self.end = offset;
     }
 
-    pub(super) fn has_ended(&self) -> bool {
+    /// Whether a bounded run or a fill has yet to read it to its end.
+    pub(crate) fn is_before_end(&self) -> bool {
+        self.end < u64::MAX && !self.has_ended()
+    }
+
+    pub(crate) fn has_ended(&self) -> bool {
         self.position >= self.end && self.head.is_none()
     }
 
@@ -276,36 +236,14 @@ impl Input {
     #[inline]
     pub(super) fn head_time(&self) -> Option<Time> {
         self.head.as_ref().map(|(_, decoded)| match decoded {
-            Decoded::Event(time) => *time,
+            Decoded::Event(time) | Decoded::OrderedEvent(time, _) => *time,
             _ => Time::MIN,
         })
     }
 
-    /// The oldest time that it is known to have still before it. `Time::MAX` if there is none.
-    #[inline]
-    pub(super) fn oldest_to_come(&self) -> Time {
-        let oldest = match self.head_time() {
-            _ if self.has_ended() => Time::MAX,
-            None if self.is_awaited() => Time::MIN,
-            head => head
-                .unwrap_or(Time::MAX)
-                .min(self.timing.frontier_of_senders()),
-        };
-        if self.goes_first && oldest < Time::MAX {
-            Time::MIN
-        } else {
-            oldest
-        }
-    }
-
-    /// See the module [`timing`](super::timing).
-    pub(super) fn frontier(&self) -> Time {
-        let is_past_backlog = self.position >= self.backlog_end;
-        match &self.timing {
-            _ if is_past_backlog && self.timing.frontier_of_senders() == Time::MAX => Time::MAX,
-            Timing::Partition(time) if !self.goes_first => self.oldest_to_come().max(time.newest),
-            _ => self.oldest_to_come(),
-        }
+    /// Whether it has input to process, or will have some from a task that has.
+    pub(super) fn has_lag(&self) -> bool {
+        self.has_head() || self.is_awaited() || self.timing.has_lagging_sender()
     }
 
     /// Whether it is behind `time` and on its way there: it has advanced within `patience`.
@@ -314,7 +252,7 @@ impl Input {
         if reached != self.reached.0 {
             self.reached = (reached, now.elapsed);
         }
-        self.counts
+        (self.counts || (self.is_aligned && self.is_moved()))
             && self.head.is_none()
             && !self.has_ended()
             && reached < time
@@ -333,7 +271,11 @@ impl Input {
                 self.begin_fetching()?;
             }
         }
-        if let Timing::Processing(clock) = &mut self.timing {
+        // The clock stops with the input, so that a bounded run comes to an end.
+        let has_ended = self.has_ended();
+        if let Timing::Processing(clock) = &mut self.timing
+            && !has_ended
+        {
             *clock = now.wall.max(*clock);
             if let Some((_, Decoded::Event(time))) = &mut self.head {
                 *time = *clock;
@@ -363,7 +305,7 @@ impl Input {
             && self.is_timed_by_value
             && let (Decoded::Event(time), Timing::Partition(partition)) = (decoded, &self.timing)
         {
-            *time = partition.newest;
+            *time = partition.known.stream_time;
         }
         Ok(())
     }
@@ -397,63 +339,11 @@ impl Input {
         (record, decoded)
     }
 
-    /// Lets a consumed event move the watermark.
-    #[inline]
-    pub(super) fn observe_event(&mut self, record: &Record, time: Time, now: Now) {
-        if let Timing::Partition(partition) = &mut self.timing
-            && (record.value.is_some() || !self.is_timed_by_value)
-        {
-            partition.observe(time, record.offset.0 >= self.backlog_end, now);
-        }
-    }
-
     /// Whether a step relies on the record being in the partition of its key, and it is not.
     #[inline]
     pub(super) fn is_misplaced(&self, record: &Record) -> bool {
         let checked = self.placement.zip(record.key.as_deref());
         checked.is_some_and(|((own, partitions), key)| partition_of_key(key, partitions) != own)
-    }
-
-    #[inline]
-    pub(super) fn bounds(&self, now: Now) -> Bounds {
-        let bounds = self.timing.bounds(now);
-        if !self.counts {
-            Bounds::NONE
-        } else if self.has_ended() {
-            Bounds::of(bounds.reach, true)
-        } else {
-            bounds
-        }
-    }
-
-    /// The bounds that hold in a later run too, in which an input that has ended goes on.
-    pub(super) fn lasting_bounds(&self, now: Now) -> Bounds {
-        match &self.timing {
-            _ if !self.counts => Bounds::NONE,
-            Timing::Moved(moved) => moved.senders.lasting_bounds(),
-            Timing::Partition(time) if self.has_ended() && time.may_idle() => self.bounds(now),
-            timing => timing.bounds(now),
-        }
-    }
-
-    /// Whether a bounded run has reached its end here, or in a task that writes it.
-    pub(super) fn is_provisional(&self) -> bool {
-        match &self.timing {
-            _ if self.has_ended() => true,
-            Timing::Moved(moved) => moved.senders.provisionals().any(|it| it > Time::MIN),
-            _ => false,
-        }
-    }
-
-    pub(crate) fn progress(&self, task_watermark: Time) -> Progress {
-        let mut progress = Progress {
-            task_watermark,
-            ..Progress::start(self.position, self.opened_at.epoch)
-        };
-        if let Timing::Partition(time) = &self.timing {
-            progress.known = time.known;
-        }
-        progress
     }
 }
 

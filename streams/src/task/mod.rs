@@ -20,6 +20,7 @@ mod pass;
 mod progress;
 mod resume;
 mod seal;
+mod sorter;
 mod step;
 mod timing;
 
@@ -27,27 +28,27 @@ use std::sync::Arc;
 
 use highwater_streams_plan::state_log::WATERMARK_KEY;
 
-use self::chunk::Arrival;
-pub(crate) use self::chunk::{Event, Events, Origin, Side, interleave};
+use self::chunk::Chunk;
+pub(crate) use self::chunk::{Event, Events, Origin, Side};
 use self::effects::Effects;
 pub(crate) use self::effects::{Counts, Quarantine, Tolerance};
 pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, check_state_key, read_records};
 use self::outbox::Outbox;
-pub(crate) use self::outbox::{Batch, Limits, StateLog, TopicWriter};
+pub(crate) use self::outbox::{Batch, Limits, MAX_HEADERS, StateLog, TopicWriter};
 use self::pass::Outlet;
 pub(crate) use self::pass::Pass;
 pub(crate) use self::progress::Progress;
 use self::resume::Holds;
 pub(crate) use self::seal::Commit;
 use self::seal::Sealed;
+pub(crate) use self::sorter::{Due, HeldEvents, Next, Sorter};
 pub(crate) use self::step::{Announce, Jobs, Occasion, Setup, Step};
 use crate::Time;
 use crate::error::{Result, catch_panic};
 use crate::host::Host;
-use crate::metadata::Carried;
 use crate::state::{Persist, Store};
-use crate::time::Now;
-use crate::topology::{Plan, Stage, Work};
+use crate::time::{Known, Mark, Newest, Now, Position};
+use crate::topology::{Plan, PlannedStep, Stage, Work};
 
 /// The size that a batch may have when it is decompressed.
 pub(crate) const MAX_BATCH_BYTES: usize = 256 << 20;
@@ -100,6 +101,17 @@ impl Opening<'_> {
         epochs.filter(|epoch| *epoch > done).min()
     }
 
+    /// Whether the task is new, or a tool has set the offsets of all its inputs.
+    fn restarts_time(&self) -> bool {
+        let mut readings = self.plan.stages[self.id.stage].inputs();
+        let has_no_time = |at: &Progress| {
+            at.task_watermark == Time::MIN && at.known == Known::NOTHING && !at.is_joining
+        };
+        readings.all(|(reading, _)| reading.moved_format.is_none())
+            && self.progress.iter().all(has_no_time)
+            && self.fill().is_none()
+    }
+
     /// The task's watermark at its last commit.
     fn watermark(&self, inputs: &[Input]) -> Result<Time> {
         let committed = self.progress.iter().map(|progress| progress.task_watermark);
@@ -118,7 +130,6 @@ impl Opening<'_> {
 struct OpenStep {
     index: usize,
     step: Box<dyn Step>,
-    watermark: Time,
 }
 
 pub(crate) struct Task {
@@ -127,26 +138,17 @@ pub(crate) struct Task {
     steps: Vec<OpenStep>,
     /// One for each step of the stage, sources included.
     outlets: Vec<Outlet>,
-    arrivals: Vec<Arrival>,
-    carried: Vec<Carried>,
-    has_headers: bool,
+    chunk: Chunk,
     effects: Effects,
     host: Arc<Host>,
     /// The upgrade whose new steps it fills.
     fill: Option<u64>,
-    /// See [`Pass::resumes_at`].
-    resumes_at: Time,
-    has_timed_stream: bool,
-    /// A moved input is not in the order of time, so rows may pass events that look them up.
-    reads_rows_ahead: bool,
-    /// Never falls. In a bounded run it waits for no input that has ended, so that state does not
-    /// pile up.
+    /// The lowest watermark of the inputs that count. It never falls.
     watermark: Time,
-    /// The watermark that is committed, and that a later run continues with. It waits for those
-    /// inputs too, and is the same otherwise.
-    reached: Time,
-    /// The last provisional watermark that was written to the state log.
-    stored_provisional: Time,
+    /// That watermark when the task opened. An input may have followed the clock up to it.
+    opened_watermark: Time,
+    /// The task or one before it has input that is not processed yet.
+    has_lag: bool,
     watermark_rose_at: Time,
     /// Timers may be due. They fire before any further record is read.
     has_due_timers: bool,
@@ -161,13 +163,16 @@ pub(crate) struct Task {
     jobs: Jobs,
     /// [`Host::finished_jobs`] when the steps ran last.
     finished_jobs: u64,
-    /// All inputs have ended. Unless it fills, the steps have seen the end of time.
+    /// All inputs have ended, and their bounds are final.
     has_ended: bool,
+    /// At that end, all held events are released and all timers fire.
+    drains: bool,
     has_advised_at_end: bool,
-    is_stopping: bool,
     sealed: Sealed,
     /// As the state log has them.
     holds: Holds,
+    /// They must be written even if no other state changes.
+    has_stale_holds: bool,
 }
 
 impl Task {
@@ -183,34 +188,30 @@ impl Task {
                     inputs.push(Input::open(&opening, index, reading, committed)?);
                 }
                 Work::Step(_) if fill.is_some_and(|epoch| !planned.fills.contains_key(&epoch)) => {}
-                Work::Step(build) => steps.push(OpenStep {
-                    index,
-                    step: build(&Setup::new(planned, opening.store))?,
-                    watermark: Time::MIN,
-                }),
+                Work::Step(build) => {
+                    let setup = Setup {
+                        restarts_time: opening.restarts_time(),
+                        ..Setup::new(planned, opening.store)
+                    };
+                    let step = build(&setup)?;
+                    steps.push(OpenStep { index, step });
+                }
             }
-            let events = planned.last_readers.iter().map(|_| None).collect();
-            outlets.push(Outlet {
-                events,
-                watermark: Time::MIN,
-                complete_until: Time::MIN,
-                is_idle: false,
-                reached: Time::MIN,
-                history_start: Time::MIN,
-            });
+            let mut outlet = Outlet::new(planned.last_readers.len());
+            if planned.node.reading().is_some() && id.partition >= planned.partitions {
+                outlet.mark = Mark::END;
+            }
+            outlets.push(outlet);
         }
         let watermark = opening.watermark(&inputs)?;
         // A fill commits these again.
         (inputs.iter_mut()).for_each(|input| input.opened_at.task_watermark = watermark);
-        let is_ordered = |input: &Input| planned_steps[input.step].needs.is_ordered();
         let start = if fill.is_some() { Time::MIN } else { watermark };
         let task = Self {
             id,
             steps,
             outlets,
-            arrivals: Vec::new(),
-            carried: Vec::new(),
-            has_headers: false,
+            chunk: Chunk::default(),
             effects: Effects {
                 plan: Arc::clone(plan),
                 partition: id.partition,
@@ -221,12 +222,9 @@ impl Task {
             },
             host: Arc::clone(opening.host),
             fill,
-            resumes_at: fill.map_or(Time::MAX, |_| watermark),
-            has_timed_stream: inputs.iter().any(|input| input.counts && !input.is_table),
-            reads_rows_ahead: inputs.iter().any(|it| it.is_moved() && is_ordered(it)),
             watermark: start,
-            reached: start,
-            stored_provisional: Time::MIN,
+            opened_watermark: start,
+            has_lag: false,
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
             busy_step: 0,
@@ -236,9 +234,10 @@ impl Task {
             finished_jobs: 0,
             has_ended: false,
             has_advised_at_end: false,
-            is_stopping: false,
+            drains: false,
             sealed: Sealed::default(),
             holds: Holds::new(),
+            has_stale_holds: false,
             inputs,
         };
         task.resume(opening)
@@ -253,8 +252,10 @@ impl Task {
         self.fill
     }
 
-    /// Lets a bounded run stop where `end_of` says for each topic.
-    pub(crate) fn end_at(&mut self, end_of: impl Fn(&Arc<str>) -> Option<u64>) {
+    /// Lets a bounded run stop where `end_of` says for each topic. If it `drains`, it then closes
+    /// all windows and fires all timers.
+    pub(crate) fn end_at(&mut self, drains: bool, end_of: impl Fn(&Arc<str>) -> Option<u64>) {
+        self.drains = drains && self.fill.is_none();
         for input in self.inputs.iter_mut().filter(|_| self.fill.is_none()) {
             if let Some(end) = end_of(&input.topic) {
                 input.end_at(end);
@@ -265,19 +266,36 @@ impl Task {
     /// Frees the steps, so that their memory is not needed twice while a successor opens.
     pub(crate) fn retire(&mut self) -> Quarantine {
         self.steps.clear();
+        self.effects.quarantine.roll_back();
         std::mem::take(&mut self.effects.quarantine)
     }
 
-    /// Makes the next commit tell later stages to wait for this task. Records may pile up before it
-    /// runs again, so it must not count as idle.
-    pub(crate) fn prepare_to_stop(&mut self) {
-        self.is_stopping = true;
+    /// Notes the positions that its input topics have reached.
+    pub(crate) fn note_positions(&self, newest: &mut Newest) {
+        for input in self.inputs.iter().filter(|input| !input.is_moved()) {
+            let source = &self.stage().steps[input.step];
+            let position = source.position_of(self.id.partition, &input.progress(Time::MIN));
+            newest.note(&source.neighbours, position);
+        }
+    }
+
+    /// Lets its quiet and ended inputs follow the others. `all_have_ended` if a bounded run has read
+    /// all input topics, and `newest` has their last positions.
+    pub(crate) fn follow(&mut self, newest: &Newest, all_have_ended: bool, now: Now) {
+        let steps = &self.effects.plan.stages[self.id.stage].steps;
+        for input in &mut self.inputs {
+            let others = newest.around(&steps[input.step].neighbours);
+            if input.has_ended() && self.fill.is_none() {
+                input.follow_after_end(others, all_have_ended, self.drains);
+            } else {
+                input.others_reached(others, now);
+            }
+        }
     }
 
     /// Whether a rollback would repeat the way to a record that has already caused one.
     pub(crate) fn has_skipped_poison(&self) -> bool {
-        let mut places = self.effects.quarantine.panics.keys();
-        places.any(|(input, offset)| *offset < self.inputs[*input].position)
+        self.effects.quarantine.has_skipped()
     }
 
     /// Processes one chunk of up to `most` records.
@@ -286,19 +304,16 @@ impl Task {
         self.advance_clock(now);
         let mut consumed = 0;
         if !self.has_due_timers {
-            let before = self.time();
             if self.jobs != Jobs::Enough {
                 let (host, source) = (Arc::clone(&self.host), self.inputs[0].step);
                 let entered = host.enter(self.id, source);
-                let fan_outs = self.steps.iter().map(|open| open.step.fan_out());
-                let room = CHUNK_RESULTS / fan_outs.fold(1, usize::max);
-                consumed = self.gather(most.min(room.max(MIN_CUT_RECORDS)), now)?;
+                consumed = self.gather(most.min(self.room()), now)?;
                 self.effects.counts.ran(source, consumed, entered.elapsed());
             }
-            self.has_ended = self.inputs.iter().all(Input::has_ended);
+            let has_new_bounds = self.update_bounds(now);
             let has_answers =
                 self.jobs != Jobs::None && self.host.finished_jobs() != self.finished_jobs;
-            if consumed == 0 && !has_answers && before == self.time() {
+            if consumed == 0 && !has_answers && !has_new_bounds {
                 return Ok(Worked::Nothing);
             }
         }
@@ -309,8 +324,10 @@ impl Task {
         })
     }
 
-    fn time(&self) -> (Time, Time, bool) {
-        (self.watermark, self.reached, self.has_ended)
+    /// The most events that a step should take in one pass.
+    fn room(&self) -> usize {
+        let fan_outs = self.steps.iter().map(|open| open.step.fan_out());
+        (CHUNK_RESULTS / fan_outs.fold(1, usize::max)).max(MIN_CUT_RECORDS)
     }
 
     /// It stops with the input, or timers that repeat would keep a bounded run from its end.
@@ -320,20 +337,36 @@ impl Task {
         }
     }
 
-    /// Puts the chunk and the task's watermark into the outlets of the sources.
-    fn fill_sources(&mut self, now: Now) {
-        let watermark = if self.has_ended && self.fill.is_none() {
-            Time::MAX
-        } else {
-            self.watermark
-        };
-        let is_idle =
-            self.lasting_bounds(now).is_idle() && !self.is_stopping && self.fill.is_none();
+    /// Gives the sources the bounds of their inputs. Returns whether any has changed.
+    fn update_bounds(&mut self, now: Now) -> bool {
+        let has_ended = self.inputs.iter().all(|input| match self.fill {
+            Some(_) => input.has_ended(),
+            None => input.has_final_bounds(),
+        });
+        let mut has_changed = has_ended != self.has_ended;
+        self.has_ended = has_ended;
+        self.has_lag = self.inputs.iter().any(Input::has_lag);
+        let mut lowest = None;
+        for input in &self.inputs {
+            let mark = input.mark(self.opened_watermark, now);
+            has_changed |= std::mem::replace(&mut self.outlets[input.step].mark, mark) != mark;
+            if input.counts {
+                lowest = Some(mark.watermark.min(lowest.unwrap_or(Time::MAX)));
+            }
+        }
+        if let Some(watermark) = lowest.filter(|lowest| *lowest > self.watermark) {
+            self.watermark = watermark;
+            self.watermark_rose_at = now.wall;
+        }
+        has_changed
+    }
+
+    /// Puts the chunk into the outlets of the sources.
+    fn fill_sources(&mut self) {
         let planned = &self.effects.plan.stages[self.id.stage].steps;
         for (outlet, step) in self.outlets.iter_mut().zip(planned) {
             if step.node.reading().is_some() {
-                (outlet.watermark, outlet.is_idle) = (watermark, is_idle);
-                outlet.reached = self.reached;
+                outlet.is_drained = self.has_ended && self.drains;
             }
         }
         for input in &mut self.inputs {
@@ -344,16 +377,6 @@ impl Task {
         }
     }
 
-    /// See the module [`timing`]. Records may pile up while the task does not run.
-    fn frontier(&self) -> Time {
-        if self.is_stopping || self.fill.is_some() {
-            return Time::MIN;
-        }
-        let steps = &self.stage().steps;
-        let ordered = (self.inputs.iter()).filter(|input| steps[input.step].needs.is_ordered());
-        ordered.map(Input::frontier).min().unwrap_or(Time::MAX)
-    }
-
     /// The most timers that one step fires in a pass.
     fn timers_of_a_pass(&self) -> usize {
         self.chunk_records * TIMERS_PER_RECORD
@@ -361,53 +384,42 @@ impl Task {
 
     /// Returns false if a record has made a step panic.
     fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
-        self.fill_sources(now);
+        self.fill_sources();
         (self.has_due_timers, self.jobs) = (false, Jobs::None);
         self.finished_jobs = self.host.finished_jobs();
         let busy_step = std::mem::take(&mut self.busy_step);
         let timers = self.timers_of_a_pass();
-        let (mut frontier, lookups_from) = (self.frontier(), self.lookups_from());
+        let events = timers.min(self.room());
         let plan = Arc::clone(&self.effects.plan);
         let planned = &plan.stages[self.id.stage].steps;
         for open in &mut self.steps {
-            let node = &planned[open.index].node;
-            let sources = || node.inputs.iter().map(|edge| &self.outlets[edge.from.node]);
-            let watermark = sources().map(|source| source.watermark).min();
-            let watermark = watermark.unwrap_or(Time::MIN);
-            let complete_until = sources().map(|it| it.complete_until.max(it.watermark));
+            let (mark, frontier, is_draining) =
+                bounds_at(&planned[open.index], &self.outlets, planned);
+            let is_paused = open.index < busy_step;
             let entered = self.host.enter(self.id, open.index);
             let mut pass = Pass {
                 store,
                 now,
                 clock: self.clock,
                 occasion,
-                before: std::mem::replace(&mut open.watermark, watermark),
-                watermark,
-                complete_until: complete_until.min().unwrap_or(Time::MIN),
-                holds_from: if node.is_keyed { Time::MIN } else { Time::MAX },
-                is_idle: sources().all(|source| source.is_idle),
-                reached: sources().map(|it| it.reached).min().unwrap_or(Time::MIN),
-                task_watermark: self.watermark,
+                mark,
                 frontier,
-                lookups_from,
+                is_draining,
+                has_lag: self.has_lag,
                 fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),
-                resumes_at: self.resumes_at,
                 jobs: Jobs::None,
                 host: &self.host,
                 origin: Origin::NONE,
                 taken: 0,
-                given: 0,
-                has_headers: self.has_headers,
-                carried: &mut self.carried,
-                forward: watermark,
-                timers_left: if open.index < busy_step { 0 } else { timers },
+                chunk: &mut self.chunk,
+                events_left: if is_paused { 0 } else { events },
+                timers_left: if is_paused { 0 } else { timers },
                 read_limit: store.read_bytes() + PASS_READ_BYTES,
                 is_cut_short: false,
                 index: open.index,
                 steps: planned,
                 outlets: &mut self.outlets,
                 inputs: &self.inputs,
-                arrivals: &self.arrivals,
                 effects: &mut self.effects,
             };
             match catch_panic(|| open.step.run(&mut pass)) {
@@ -420,7 +432,7 @@ impl Task {
                 // The timers of earlier steps wait for an answer.
                 (self.busy_step, self.has_due_timers) = (open.index, false);
             }
-            (self.jobs, frontier) = (self.jobs.max(pass.jobs), pass.frontier);
+            self.jobs = self.jobs.max(pass.jobs);
             pass.finish(entered.elapsed());
         }
         self.end_chunk();
@@ -428,9 +440,7 @@ impl Task {
     }
 
     fn end_chunk(&mut self) {
-        self.arrivals.clear();
-        self.carried.clear();
-        self.has_headers = false;
+        self.chunk.clear();
         // The last reader of an output takes its events, and may be a step that does not run.
         if self.fill.is_some() {
             let outputs = self.outlets.iter_mut().flat_map(|it| &mut it.events);
@@ -441,10 +451,15 @@ impl Task {
     /// The store has applied the last commit. For `evict` see [`Persist::committed`].
     pub(crate) fn committed(&mut self, evict: f64) {
         self.caches().for_each(|cache| cache.committed(evict));
-        for (index, (input, sealed)) in self.inputs.iter().zip(&self.sealed.inputs).enumerate() {
+        self.sorters().for_each(HeldEvents::committed);
+        for (input, sealed) in self.inputs.iter().zip(&self.sealed.inputs) {
             let quarantine = &mut self.effects.quarantine;
-            quarantine.committed(index, &input.topic, sealed.offset);
+            quarantine.committed(&input.topic, sealed.offset);
         }
+    }
+
+    fn sorters(&mut self) -> impl Iterator<Item = &mut dyn HeldEvents> {
+        self.steps.iter_mut().filter_map(|open| open.step.sorter())
     }
 
     fn caches(&mut self) -> impl Iterator<Item = &mut dyn Persist> {
@@ -457,9 +472,10 @@ impl Task {
 
     pub(crate) fn uncommitted_bytes(&mut self) -> usize {
         let held: usize = self.steps.iter().map(|open| open.step.held_bytes()).sum();
+        let waiting: usize = self.sorters().map(|it| it.unwritten_bytes()).sum();
         let changed: usize = self.caches().map(|cache| cache.changed_bytes()).sum();
         let absorbed: usize = self.inputs.iter().map(|input| input.absorbed_bytes).sum();
-        self.effects.outbox.bytes() + held + changed.max(absorbed / INPUT_PER_STATE_BYTE)
+        self.effects.outbox.bytes() + held + waiting + changed.max(absorbed / INPUT_PER_STATE_BYTE)
     }
 
     /// Whether a bounded run has no work left. Right after [`Task::seal`], that commit is its last.
@@ -468,6 +484,33 @@ impl Task {
     }
 
     pub(crate) fn watermark(&self) -> Option<Time> {
-        Some(self.reached).filter(|watermark| *watermark > Time::MIN)
+        Some(self.watermark).filter(|watermark| *watermark > Time::MIN)
     }
+}
+
+/// What the inputs of a step say about the events to come: its mark, the frontier of its sorter,
+/// and whether `run_to_end` has drained them all.
+fn bounds_at(
+    step: &PlannedStep,
+    outlets: &[Outlet],
+    steps: &[PlannedStep],
+) -> (Mark, Position, bool) {
+    let mut mark = Mark::END;
+    let mut frontier = Position::MAX;
+    let mut is_drained = true;
+    for (input, edge) in step.node.inputs.iter().enumerate() {
+        let outlet = &outlets[edge.from.node];
+        frontier = frontier.min(outlet.mark.frontier);
+        is_drained &= outlet.is_drained;
+        if !step.node.takes_only_rows(input) {
+            // All events here are allowed the disorder of the most disorderly input.
+            let own_disorder = steps[edge.from.node].result_disorder;
+            let more_disorder = step.disorder.saturating_sub(own_disorder);
+            mark = mark.lowest(Mark {
+                watermark: outlet.mark.watermark.held_back(more_disorder),
+                ..outlet.mark
+            });
+        }
+    }
+    (mark, frontier, is_drained)
 }

@@ -12,7 +12,7 @@ use crate::{BoxError, Time};
 const BATCH_BYTES: usize = 512 << 10;
 
 /// Bounds the memory of an event: a header can take two bytes in a batch, and far more decoded.
-pub(super) const MAX_HEADERS: usize = 1024;
+pub(crate) const MAX_HEADERS: usize = 1024;
 
 /// The longest key that a checkpoint on disk can hold.
 const MAX_STORED_KEY_BYTES: usize = (64 << 10) - 1;

@@ -1,21 +1,20 @@
 //! One run of one step: the events that it takes, passes on and writes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_proto::batch::Header;
 use highwater_streams_plan::headers;
 
-use super::chunk::{Arrival, Event, Events, Origin, give_turns};
+use super::chunk::{Arrival, Chunk, Event, Events, Origin};
 use super::effects::{Effects, header};
 use super::input::Input;
-use super::outbox::{MAX_HEADERS, TopicWriter};
+use super::outbox::TopicWriter;
 use super::step::{Jobs, Occasion};
 use crate::error::{Result, catch_panic};
 use crate::host::Host;
-use crate::metadata::{Carried, Place};
+use crate::metadata::Carried;
 use crate::state::Store;
-use crate::time::Now;
+use crate::time::{Mark, Now, OrderKeys, Position};
 use crate::topology::{FillRole, PlannedStep};
 use crate::{BoxError, Key, Time, Value};
 
@@ -28,14 +27,31 @@ const MAX_HELD_ROWS: usize = 4096;
 pub(super) struct Outlet {
     /// By output.
     pub(super) events: Vec<Option<Events>>,
-    pub(super) watermark: Time,
-    /// See [`Pass::complete_until`].
-    pub(super) complete_until: Time,
-    pub(super) is_idle: bool,
-    /// See [`Pass::reached`].
-    pub(super) reached: Time,
+    pub(super) mark: Mark,
+    /// `run_to_end` has had all its results.
+    pub(super) is_drained: bool,
+    /// See [`Pass::closed`].
+    pub(super) closed: Time,
+    /// The end of a `run_to_end` has closed the results before this time.
+    pub(super) ended: Time,
+    /// The same when the task opened.
+    pub(super) ended_earlier: Time,
     /// See [`Pass::history_start`].
     pub(super) history_start: Time,
+}
+
+impl Outlet {
+    pub(super) fn new(outputs: usize) -> Self {
+        Self {
+            events: (0..outputs).map(|_| None).collect(),
+            mark: Mark::START,
+            is_drained: false,
+            closed: Time::MIN,
+            ended: Time::MIN,
+            ended_earlier: Time::MIN,
+            history_start: Time::MIN,
+        }
+    }
 }
 
 /// One run of one step.
@@ -45,45 +61,25 @@ pub(crate) struct Pass<'a> {
     /// Timers by the clock are due up to this.
     pub(crate) clock: Time,
     pub(crate) occasion: Occasion,
-    /// The step's watermark before this chunk. It decides which events are late.
-    pub(crate) before: Time,
-    /// The step's watermark after this chunk.
-    pub(crate) watermark: Time,
-    /// No older event follows this chunk. It exceeds the watermark where a step holds that back for
-    /// another reason, as at the end of a bounded run.
-    pub(super) complete_until: Time,
-    /// The step keeps nothing that gives an older result. A step with state may say so when it has
-    /// run; otherwise only the watermark that it hands on counts.
-    pub(crate) holds_from: Time,
-    /// No input is active, and no step up to here waits for the watermark.
-    pub(crate) is_idle: bool,
-    /// The watermark that a later run continues with: that of the task, less the grace periods of
-    /// the steps up to here. Only in a bounded run can [`Pass::watermark`] exceed it.
-    pub(crate) reached: Time,
-    /// The task's watermark, short of the end of time.
-    pub(crate) task_watermark: Time,
-    /// The task has read all records older than this, of those that were there when it started.
-    /// A step may lower it for the next ones.
-    pub(crate) frontier: Time,
-    /// Events that look up a table and are older than this have passed. See [`Pass::is_early`].
-    pub(crate) lookups_from: Time,
+    /// The bounds for the next steps. They begin as those of the inputs, and holds lower them.
+    pub(super) mark: Mark,
+    /// The lowest frontier of all inputs. Unlike `mark`, it includes the table of a lookup.
+    pub(super) frontier: Position,
+    /// See [`Pass::is_draining`].
+    pub(super) is_draining: bool,
+    /// The task or one before it has input that is not processed yet.
+    pub(crate) has_lag: bool,
     /// The step's part while the task fills new steps from history.
     pub(crate) fill: Option<FillRole>,
-    /// The watermark that the task goes on with after its fill, or else the end of time.
-    pub(super) resumes_at: Time,
     pub(crate) jobs: Jobs,
     pub(crate) host: &'a Arc<Host>,
     /// The record that is blamed if the step panics.
     pub(super) origin: Origin,
     /// The number of events that the step has taken.
     pub(super) taken: usize,
-    /// The number of events that it has added to its outputs.
-    pub(super) given: usize,
-    /// Whether a record of the chunk has headers.
-    pub(super) has_headers: bool,
-    pub(super) carried: &'a mut Vec<Carried>,
-    /// The watermark for the next steps.
-    pub(super) forward: Time,
+    pub(super) chunk: &'a mut Chunk,
+    /// How many more events its sorter may release.
+    pub(super) events_left: usize,
     /// How many more timers may fire.
     pub(super) timers_left: usize,
     /// None fires once [`Store::read_bytes`] has reached this.
@@ -94,7 +90,6 @@ pub(crate) struct Pass<'a> {
     pub(super) steps: &'a [PlannedStep],
     pub(super) outlets: &'a mut [Outlet],
     pub(super) inputs: &'a [Input],
-    pub(super) arrivals: &'a [Arrival],
     pub(super) effects: &'a mut Effects,
 }
 
@@ -103,9 +98,17 @@ impl<'a> Pass<'a> {
         &self.steps[self.index]
     }
 
-    /// See [`Plan::run`](crate::topology::Plan::run).
-    pub(crate) fn run(&self) -> u64 {
-        self.effects.plan.run
+    #[inline]
+    pub(crate) fn order_keys(&self) -> OrderKeys {
+        OrderKeys {
+            operator: self.step().node.number,
+            is_needed: self.step().needs.order,
+        }
+    }
+
+    /// The bounds of the step's inputs, less what it holds back.
+    pub(crate) fn mark(&self) -> Mark {
+        self.mark
     }
 
     pub(crate) fn partition(&self) -> u32 {
@@ -154,8 +157,6 @@ impl<'a> Pass<'a> {
         if events.is_empty() || !self.is_read(output) {
             return;
         }
-        give_turns(&mut events, self.index, self.given);
-        self.given += events.len();
         let held = &mut self.outlets[self.index].events[output];
         let held = held.get_or_insert_with(|| Box::new(Vec::<Event<K, V>>::new()));
         let held: &mut Vec<_> = held.downcast_mut().expect("ports are typed");
@@ -178,60 +179,29 @@ impl<'a> Pass<'a> {
         self.host.beat();
     }
 
-    /// Whether older events that look up this change of a table are still to come.
-    pub(crate) fn is_early(&self, origin: Origin) -> bool {
-        origin.arrival(self.arrivals).is_some_and(|it| it.is_early)
-    }
-
-    /// The same for a change that a timer has made in the table that this step looks up.
-    pub(crate) fn is_early_by_timer(&self, origin: Origin, time: Time) -> bool {
-        let table = &self.steps[self.step().node.inputs[1].from.node];
-        !origin.has_record() && !table.goes_first && time > self.lookups_from
-    }
-
     /// The size of the key and the value of an event's record, if it has one.
     pub(crate) fn record_bytes(&self, origin: Origin) -> usize {
-        let record = origin.arrival(self.arrivals).map(|it| &it.record);
+        let record = self.chunk.arrival(origin).map(|it| &it.record);
         let parts = record.into_iter().flat_map(|it| [&it.key, &it.value]);
         parts.flatten().map(|part| part.len()).sum()
     }
 
     /// An event's headers, and its place if this step or a later one asks for that.
     pub(crate) fn carried(&self, origin: Origin) -> Carried {
-        if let Some(carried) = self.carried.get(origin.carried as usize) {
+        if let Some(carried) = self.chunk.carried(origin) {
             return carried.clone();
         }
-        let Some(Arrival { input, record, .. }) = origin.arrival(self.arrivals) else {
+        let Some(Arrival { input, record }) = self.chunk.arrival(origin) else {
             return Carried::default();
         };
-        let own = record.headers.iter();
-        let own = own.filter(|header| !header.key.starts_with(headers::PREFIX));
         let input = &self.inputs[*input];
-        let place = || {
-            if input.is_moved() {
-                let found = record.headers.iter().find(|one| one.key == headers::PLACE);
-                return Place::parse(&found?.value?);
-            }
-            Some(Place {
-                topic: input.topic.to_string(),
-                partition: self.partition(),
-                offset: record.offset.0,
-            })
-        };
-        Carried {
-            place: self.step().needs.place.then(place).flatten(),
-            // That is too many to write already, so the rest need no memory.
-            headers: own.take(MAX_HEADERS + 1).collect(),
-        }
+        let topic = Some(&*input.topic).filter(|_| !input.is_moved());
+        Carried::of_record(record, topic, self.partition(), self.step().needs.place)
     }
 
     /// `origin` with another place and other headers.
     pub(crate) fn carry(&mut self, origin: Origin, carried: Carried) -> Origin {
-        self.carried.push(carried);
-        Origin {
-            carried: u32::try_from(self.carried.len() - 1).unwrap_or(u32::MAX),
-            ..origin
-        }
+        self.chunk.carry(origin, carried)
     }
 
     /// The step's target topic.
@@ -253,7 +223,7 @@ impl<'a> Pass<'a> {
         events: &[Event<K, V>],
         mut write: impl FnMut(&mut TopicWriter, u32, &Event<K, V>, &[Header]) -> Written,
     ) -> Result<()> {
-        let is_bare = !self.has_headers && self.carried.is_empty() && !self.step().needs.place;
+        let is_bare = self.chunk.is_bare() && !self.step().needs.place;
         let mut events = events.iter();
         while let Some(first) = events.as_slice().first() {
             let (mut all, mut count) = (Vec::new(), events.len());
@@ -278,20 +248,6 @@ impl<'a> Pass<'a> {
             }
         }
         Ok(())
-    }
-
-    /// Hands the watermark to the next steps.
-    pub(super) fn finish(mut self, took: Duration) {
-        self.effects.counts.ran(self.index, self.taken, took);
-        let complete_until = self.complete_until.min(self.holds_from);
-        self.outlets[self.index].complete_until = complete_until.max(self.forward);
-        // The end of a bounded run is not recorded, so no time on the way to it is handed on.
-        if self.is_cut_short && self.watermark == Time::MAX {
-            self.hold();
-        }
-        let outlet = &mut self.outlets[self.index];
-        (outlet.watermark, outlet.is_idle) = (outlet.watermark.max(self.forward), self.is_idle);
-        outlet.reached = outlet.reached.max(self.reached);
     }
 
     pub(crate) fn count_mark(&mut self) {

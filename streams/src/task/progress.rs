@@ -12,6 +12,8 @@ pub(crate) struct Progress {
     pub(crate) offset: u64,
     pub(crate) task_watermark: Time,
     pub(crate) known: Known,
+    /// A stream time beyond that of its events, which the clock or its writers imply.
+    pub(crate) reached: Time,
     pub(crate) epoch: u64,
     pub(super) fill: Option<FillPlace>,
     /// Records below this offset are gone. It is not committed.
@@ -27,6 +29,7 @@ impl Progress {
             offset,
             task_watermark: Time::MIN,
             known: Known::NOTHING,
+            reached: Time::MIN,
             epoch,
             fill: None,
             earliest: 0,
@@ -47,9 +50,11 @@ impl Progress {
             task_watermark: Time::from_millis(stored.task_watermark_ms),
             known: Known {
                 watermark: Time::from_millis(stored.watermark_ms),
+                stream_time: Time::from_millis(stored.stream_time_ms),
                 pace,
                 loaded_at: Time::from_millis(stored.loaded_at_ms),
             },
+            reached: Time::from_millis(stored.reached_ms),
             fill: stored.fill,
             ..Self::start(offset, stored.epoch)
         })
@@ -96,6 +101,8 @@ impl Progress {
         let stored = Metadata {
             task_watermark_ms: self.task_watermark.as_millis(),
             watermark_ms: self.known.watermark.as_millis(),
+            stream_time_ms: self.known.stream_time.as_millis(),
+            reached_ms: self.reached.as_millis(),
             delay_ms,
             is_loading: self.known.pace == Pace::Loading,
             loaded_at_ms: self.known.loaded_at.as_millis(),
@@ -116,6 +123,7 @@ mod tests {
         for metadata in [
             "w1 -5 9 false",
             "w1 -5 9 true d15000",
+            "w1 -5 9 true d15000 s1009 r2000",
             "w1 -5 9 false loading h20 e3 f4,-8",
             "w1 -5 9 false loading h20 e3 f4,-8,5",
         ] {

@@ -10,7 +10,6 @@ use highwater_streams_plan::state_log::HOLDS_KEY;
 
 use super::{Occasion, Opening, StateLog, Task};
 use crate::error::Result;
-use crate::time::Provisional;
 use crate::topology::PlannedStep;
 use crate::{BoxError, Time};
 
@@ -19,8 +18,8 @@ use crate::{BoxError, Time};
 pub(super) type Holds = Vec<(String, Time)>;
 
 const HISTORY: &str = "/history";
-/// The task's own [`Provisional`] watermark.
-const PROVISIONAL_KEY: &[u8] = b"/provisional";
+/// An entry under a step's name and this has the time up to which `run_to_end` closed its results.
+const ENDED: &str = "/ended";
 
 fn is_held(step: &PlannedStep) -> bool {
     step.node.is_keyed && step.needs.time
@@ -28,58 +27,55 @@ fn is_held(step: &PlannedStep) -> bool {
 
 impl Task {
     /// Runs a pass in which nothing fires, so that no event meets a step without its watermark.
-    pub(super) fn resume(mut self, Opening { store, now, .. }: Opening<'_>) -> Result<Self> {
+    pub(super) fn resume(mut self, opening: Opening<'_>) -> Result<Self> {
+        let Opening { store, now, .. } = opening;
         if self.fill.is_none() {
             let stored = store.read(HOLDS_KEY, |bytes| Ok(postcard::from_bytes(bytes)?))?;
             self.holds = stored.unwrap_or_default();
-            let parse = |bytes: &[u8]| Ok(postcard::from_bytes::<Provisional>(bytes)?);
-            let stored = store.read(PROVISIONAL_KEY, parse)?;
-            if let Some(own) = stored.filter(|it| it.run == self.effects.plan.run) {
-                self.watermark = self.watermark.max(own.watermark);
-            }
         }
+        self.has_stale_holds = opening.restarts_time() && !self.holds.is_empty();
         let steps = &self.effects.plan.stages[self.id.stage].steps;
         for (step, outlet) in steps.iter().zip(&mut self.outlets) {
-            for (name, time) in self.holds.iter().filter(|_| is_held(step)) {
-                // A tool may have set time back.
-                let time = self.reached.min(*time);
+            if !is_held(step) || self.has_stale_holds {
+                continue;
+            }
+            for (name, time) in &self.holds {
                 match name.strip_prefix(&step.node.name) {
-                    Some("") => (outlet.watermark, outlet.reached) = (time, time),
-                    Some(HISTORY) => outlet.history_start = time,
+                    Some("") => {
+                        outlet.mark.watermark = *time;
+                        outlet.closed = *time;
+                    }
+                    Some(HISTORY) => outlet.history_start = *time,
+                    Some(ENDED) => {
+                        outlet.ended = *time;
+                        outlet.ended_earlier = *time;
+                    }
                     _ => {}
                 }
             }
         }
+        self.update_bounds(now);
         self.defer_timers();
         self.run_steps(store, now, Occasion::Chunk)?;
         (self.has_due_timers, self.clock) = (true, now.wall);
         Ok(self)
     }
 
-    /// Lets a task that opens again in its run give no result behind the watermark that it had.
-    pub(super) fn flush_provisional(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
-        if self.watermark <= self.reached.max(self.stored_provisional) {
-            return Ok(());
-        }
-        self.stored_provisional = self.watermark;
-        let (run, watermark) = (self.effects.plan.run, self.watermark);
-        let value = postcard::to_stdvec(&Provisional { run, watermark })?;
-        log.write(PROVISIONAL_KEY, Some(&value))
-    }
-
     /// Time that has changed no state needs no record. While the task fills, the holds stay.
     pub(super) fn flush_holds(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
-        let is_set_back = self.holds.iter().any(|(_, hold)| *hold > self.reached);
-        if self.fill.is_some() || (log.changes.is_empty() && !is_set_back) {
+        let must_write = self.has_stale_holds || (self.has_ended && self.drains);
+        if self.fill.is_some() || (log.changes.is_empty() && !must_write) {
             return Ok(());
         }
+        self.has_stale_holds = false;
         let mut holds = Holds::new();
         for (step, outlet) in self.stage().steps.iter().zip(&self.outlets) {
-            let handed_on = match outlet.watermark {
-                Time::MAX => Time::MAX,
-                watermark => watermark.min(outlet.reached),
-            };
-            for (ending, time) in [("", handed_on), (HISTORY, outlet.history_start)] {
+            let times = [
+                ("", outlet.mark.watermark),
+                (HISTORY, outlet.history_start),
+                (ENDED, outlet.ended),
+            ];
+            for (ending, time) in times {
                 if is_held(step) && Time::MIN < time && time < Time::MAX {
                     holds.push((format!("{}{ending}", step.node.name), time));
                 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use highwater_streams_plan::state_log::WATERMARK_KEY;
 
+use super::sorter::Sources;
 use super::timing::Timing;
 use super::{
     Announce, Batch, Counts, Input, Jobs, Occasion, Progress, StateLog, Task, TopicWriter,
@@ -12,7 +13,7 @@ use super::{
 use crate::Time;
 use crate::error::{Error, Result};
 use crate::state::{Change, Store};
-use crate::time::{Mark, Now};
+use crate::time::{Now, Published};
 
 /// What a task adds to a transaction.
 pub(crate) struct Commit {
@@ -21,8 +22,8 @@ pub(crate) struct Commit {
     /// The records of `state`, for the store once they are committed.
     pub(crate) changes: Vec<Change>,
     pub(crate) progress: Vec<(Arc<str>, Progress)>,
-    /// The watermark at each output, for the apps that read it.
-    pub(crate) watermarks: BTreeMap<Arc<str>, Mark>,
+    /// The bounds at each output, for the apps that read it.
+    pub(crate) watermarks: BTreeMap<Arc<str>, Published>,
     /// Those of these outputs that get records.
     pub(crate) written: Vec<Arc<str>>,
     pub(crate) counts: Counts,
@@ -40,8 +41,8 @@ impl Commit {
 pub(super) struct Sealed {
     /// Without the task's watermark. One that has only followed the clock needs no commit.
     pub(super) inputs: Vec<Progress>,
-    /// The watermarks at the outputs in whole seconds, and whether they were idle.
-    outputs: Vec<(i64, bool)>,
+    /// The watermarks at the outputs in whole seconds, and how far the frontiers are beyond them.
+    outputs: Vec<(i64, i64)>,
 }
 
 impl Task {
@@ -58,13 +59,6 @@ impl Task {
         now: Now,
         mut announce: Announce,
     ) -> Result<Option<Commit>> {
-        if announce == Announce::ChangesAndIdleness {
-            if self.inputs.iter().all(Input::is_confirmed) {
-                self.inputs.iter_mut().for_each(Input::await_confirmation);
-            } else {
-                announce = Announce::Changes;
-            }
-        }
         // This may be its last commit of a bounded run.
         if self.has_ended && announce == Announce::Nothing {
             announce = Announce::Changes;
@@ -77,10 +71,18 @@ impl Task {
         self.run_steps(store, now, Occasion::Commit(announce))?;
         let (state, changes) = self.flush_state(now)?;
         let (output, watermarks) = (self.effects.outbox.take(), self.output_watermarks());
-        let seconds = |mark: &Mark| (mark.watermark.as_millis() / 1000, mark.is_idle);
+        let roughly = |it: &Published| {
+            let watermark_ms = it.watermark.as_millis();
+            let lead_ms = it.frontier.as_millis().saturating_sub(watermark_ms);
+            (watermark_ms / 1000, lead_ms)
+        };
+        let by_records = |input: &Input| Progress {
+            reached: Time::MIN,
+            ..input.progress(Time::MIN)
+        };
         let sealed = Sealed {
-            inputs: Vec::from_iter(self.inputs.iter().map(|it| it.progress(Time::MIN))),
-            outputs: watermarks.values().map(seconds).collect(),
+            inputs: self.inputs.iter().map(by_records).collect(),
+            outputs: watermarks.values().map(roughly).collect(),
         };
         let is_busy = self.has_due_timers || self.jobs == Jobs::Enough;
         let is_filled = self.fill.is_some() && self.has_ended && !is_busy;
@@ -88,6 +90,7 @@ impl Task {
             return Ok(None);
         }
         self.sealed = sealed;
+        self.effects.quarantine.seal();
         let progress = |input: &Input| (Arc::clone(&input.topic), self.progress(input, is_filled));
         let is_written = |topic: &&Arc<str>| output.iter().any(|batch| batch.topic == **topic);
         Ok(Some(Commit {
@@ -114,18 +117,24 @@ impl Task {
         for cache in self.caches() {
             cache.flush(&mut log)?;
         }
+        let sources = Sources {
+            inputs: &self.inputs,
+            partition: self.id.partition,
+        };
+        for sorter in self.steps.iter_mut().filter_map(|open| open.step.sorter()) {
+            sorter.flush(&mut log, &sources)?;
+        }
         let unwritable = |error| Error::step("read", error);
         self.flush_holds(&mut log).map_err(unwritable)?;
         if !log.changes.is_empty() && self.stage().time_matters() && self.fill.is_none() {
-            let text = self.reached.as_millis().to_string();
+            let text = self.watermark.as_millis().to_string();
             log.write(WATERMARK_KEY, Some(text.as_bytes()))
                 .map_err(unwritable)?;
         }
-        self.flush_provisional(&mut log).map_err(unwritable)?;
         for input in &mut self.inputs {
             input.absorbed_bytes = 0;
             if let Timing::Moved(moved) = &mut input.timing {
-                let flushed = moved.flush(&input.topic, self.effects.plan.run, &mut log);
+                let flushed = moved.flush(&input.topic, &mut log);
                 flushed.map_err(unwritable)?;
             }
         }
@@ -134,7 +143,7 @@ impl Task {
 
     /// While the task fills, the offset and the watermarks of the other steps stay.
     fn progress(&self, input: &Input, is_filled: bool) -> Progress {
-        let own = input.progress(self.reached);
+        let own = input.progress(self.watermark);
         match self.fill {
             None => Progress {
                 epoch: own.epoch.max(self.effects.plan.epoch),
@@ -149,20 +158,19 @@ impl Task {
         }
     }
 
-    fn output_watermarks(&self) -> BTreeMap<Arc<str>, Mark> {
-        let mut marks = BTreeMap::<_, Mark>::new();
+    fn output_watermarks(&self) -> BTreeMap<Arc<str>, Published> {
+        let mut marks = BTreeMap::<_, Published>::new();
         for open in &self.steps {
             let Some(topic) = self.stage().steps[open.index].node.published_target() else {
                 continue;
             };
-            // The end of a bounded run is not the end of time for those who read its results.
-            let own = Mark {
-                watermark: open.watermark.min(self.outlets[open.index].reached),
-                is_idle: self.outlets[open.index].is_idle && !self.has_ended,
+            let mark = self.outlets[open.index].mark;
+            let own = Published {
+                watermark: mark.watermark,
+                frontier: Time::from_millis(mark.frontier.time_ms),
             };
             let all = marks.entry(Arc::clone(topic)).or_insert(own);
-            all.watermark = all.watermark.min(own.watermark);
-            all.is_idle &= own.is_idle;
+            *all = all.lowest(own);
         }
         marks
     }

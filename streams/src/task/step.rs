@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use super::Pass;
-use crate::Time;
+use super::{HeldEvents, Pass};
 use crate::error::Result;
 use crate::state::{Persist, Store, Upgrade};
 use crate::topology::PlannedStep;
@@ -16,6 +15,10 @@ pub(crate) trait Step: Send + 'static {
         Vec::new()
     }
 
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        None
+    }
+
     /// An estimate of what it holds for the next commit outside its caches.
     fn held_bytes(&self) -> usize {
         0
@@ -25,11 +28,6 @@ pub(crate) trait Step: Send + 'static {
     fn fan_out(&self) -> usize {
         1
     }
-
-    /// For a step that fires timers between events: the watermark that may make too many due.
-    fn crowded_at(&self, _most: usize, _watermark: Time) -> Option<Time> {
-        None
-    }
 }
 
 /// What a step is opened with.
@@ -37,7 +35,8 @@ pub(crate) struct Setup<'a> {
     pub(crate) name: &'a str,
     pub(crate) upgrades: &'a [Upgrade],
     pub(crate) time_to_live: Option<Duration>,
-    pub(crate) needs_every_change: bool,
+    /// A tool has set the offsets of the task, so its time begins again.
+    pub(crate) restarts_time: bool,
     pub(crate) in_time_order: bool,
     /// Its events reach a later step with state in the same stage.
     pub(crate) feeds_state: bool,
@@ -50,7 +49,7 @@ impl<'a> Setup<'a> {
             name: &step.node.name,
             upgrades: &step.node.upgrades,
             time_to_live: step.node.time_to_live,
-            needs_every_change: step.node.needs_every_change,
+            restarts_time: false,
             in_time_order: step.node.in_time_order,
             feeds_state: step.needs.state,
             store,
@@ -66,13 +65,11 @@ pub(crate) enum Occasion {
     Commit(Announce),
 }
 
-/// Which watermarks a commit writes to moved topics.
+/// Whether a commit writes the marks that have changed to the repartition topics.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Announce {
     Nothing,
     Changes,
-    /// A task that is still idle also repeats that.
-    ChangesAndIdleness,
 }
 
 /// Whether a step has futures running.

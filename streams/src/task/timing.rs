@@ -1,9 +1,4 @@
-//! How far one input has come in time: its watermark, and its turn among the task's inputs.
-//!
-//! A task reads the input whose next event is oldest, so that a lookup sees its table as of the
-//! event. A moved topic may be empty although its senders have old records before them. So each
-//! sender also reports its *frontier*: it has read all records older than this, of those that were
-//! there when it started. After these it is `Time::MAX`, and events are handled as they arrive.
+//! How far one input has come: what moves its watermark and its frontier.
 
 use std::time::Duration;
 
@@ -12,197 +7,150 @@ use highwater_streams_plan::HoldReason;
 use super::{Progress, StateLog};
 use crate::error::Result;
 use crate::state::Store;
-use crate::time::{Bounds, Mark, Now, PartitionTime, Provisional, Senders, Wait, Writers};
+use crate::time::{Mark, Now, PartitionTime, Position, Senders, Wait, Writers};
 use crate::topic::Clock;
-use crate::topology::{Plan, PlannedStep, Reading};
+use crate::topology::{Plan, Reading};
 use crate::{BoxError, Time};
 
 /// How long a sender that the plan does not have counts after its last mark. It may be a task of a
-/// grown input, which this copy plans for sooner, or one of an earlier program, which is gone.
+/// grown input, which this instance plans for soon, or one of an earlier program, which is gone.
 const STRANGER_SILENCE: Duration = Duration::from_secs(15);
 
 pub(super) enum Timing {
-    Partition(PartitionTime),
+    Partition(Box<PartitionTime>),
     /// The highest reading of the clock.
     Processing(Time),
     Moved(Moved),
 }
 
+/// A partition of a repartition topic.
 pub(super) struct Moved {
     pub(super) senders: Senders,
     /// The number of senders in the plan, and until when further ones count.
     planned: usize,
     strangers_until: Option<Duration>,
-    /// By sender. Empty unless a lookup depends on the order of this input.
-    frontiers: Vec<Time>,
-    /// The lowest of them.
-    frontier: Time,
+    /// How far the slowest sender with a backlog has come.
+    slowest_with_lag: Option<Time>,
     has_new_marks: bool,
-    has_new_provisionals: bool,
-    has_new_frontiers: bool,
 }
 
 impl Timing {
     pub(super) fn open(
         plan: &Plan,
-        (step, reading): (&PlannedStep, &Reading),
+        reading: &Reading,
         store: &Store,
         progress: Progress,
         now: Now,
     ) -> Result<Self> {
         let topic = &reading.topic;
-        if let Some(sender) = plan.sender_of(reading) {
-            let senders = plan.stages[sender].tasks;
-            let mut frontiers = Vec::new();
-            if step.needs.is_ordered() {
-                frontiers = load(store, "frontiers", &topic.name)?;
-                frontiers.resize(senders as usize, Time::MIN);
-            }
+        if let Some(senders) = plan.senders_of(reading) {
             let planned = senders as usize;
-            let mut senders = Senders::new(load(store, "watermarks", &topic.name)?, senders);
-            let stored: Vec<Provisional> = load(store, "provisional", &topic.name)?;
-            let own = (0..).zip(stored).filter(|(_, it)| it.run == plan.run);
-            senders.pass_ahead(own.map(|(sender, it)| (sender, it.watermark)));
             return Ok(Self::Moved(Moved {
-                senders,
+                senders: Senders::new(stored_marks(store, &topic.name)?, planned),
                 planned,
                 strangers_until: None,
-                frontier: lowest(&frontiers),
-                frontiers,
+                slowest_with_lag: None,
                 has_new_marks: false,
-                has_new_provisionals: false,
-                has_new_frontiers: false,
             }));
         }
         if topic.clock == Clock::Processing {
             return Ok(Self::Processing(progress.task_watermark));
         }
-        let writers = match plan.writers.contains_key(&*topic.name) {
-            false => Writers::None,
-            true if topic.is_timed_by_value => Writers::Limit(Time::MIN),
-            true => Writers::Decide(Time::MIN),
+        let writers = if !plan.writers.contains_key(&*topic.name) {
+            Writers::None
+        } else if topic.is_timed_by_value {
+            Writers::Limit(Time::MIN)
+        } else {
+            Writers::Decide(Time::MIN)
         };
         let time = PartitionTime::new(topic.time(), progress.known, writers, now);
-        Ok(Self::Partition(time))
+        Ok(Self::Partition(Box::new(time)))
     }
 
-    #[inline]
-    pub(super) fn bounds(&self, now: Now) -> Bounds {
+    pub(super) fn watermark(&self) -> Time {
         match self {
-            Self::Partition(time) => time.bounds(now),
-            Self::Processing(clock) => Bounds::of(*clock, false),
-            Self::Moved(moved) => moved.senders.bounds(),
+            Self::Partition(time) => time.watermark(),
+            Self::Processing(clock) => *clock,
+            Self::Moved(moved) => moved.senders.lowest().watermark,
         }
     }
 
-    /// Events older than this will not come from the senders of a moved topic.
-    #[inline]
-    pub(super) fn frontier_of_senders(&self) -> Time {
-        match self {
-            Self::Moved(moved) => moved.frontier,
-            _ => Time::MAX,
-        }
-    }
-
-    /// The time that the input has reached, to keep the others near it.
+    /// The time that the input has reached in a backlog, to keep the others near it. A sender
+    /// without lag only follows the other inputs, so they must not wait for it.
     pub(super) fn reached(&self) -> Time {
         match self {
-            Self::Partition(time) => time.newest,
+            Self::Partition(time) => time.known.stream_time,
             Self::Processing(_) => Time::MAX,
-            Self::Moved(moved) => moved.senders.bounds().hold,
+            Self::Moved(moved) => moved.slowest_with_lag.unwrap_or(Time::MAX),
         }
     }
 
-    pub(super) fn hold_reason(&self, task: Bounds, now: Now) -> HoldReason {
+    /// Whether a task that writes this input has a backlog.
+    pub(super) fn has_lagging_sender(&self) -> bool {
+        matches!(self, Self::Moved(moved) if moved.slowest_with_lag.is_some())
+    }
+
+    pub(super) fn hold_reason(&self, now: Now) -> HoldReason {
         match self {
             Self::Partition(time) => time.hold_reason(now),
             Self::Processing(_) => HoldReason::Oldest,
-            Self::Moved(moved) => moved.senders.hold_reason(task),
+            Self::Moved(moved) => moved.senders.hold_reason(),
         }
     }
 
     pub(super) fn wait(&self, now: Now) -> Option<Wait> {
         match self {
-            Self::Partition(time) => time.wait(now),
+            Self::Partition(time) if !time.is_following() => time.wait(now),
             _ => None,
         }
     }
 }
 
 impl Moved {
-    /// `provisional` is the sender's [`Provisional`] watermark, if it has one in this run.
-    pub(super) fn observe(
-        &mut self,
-        sender: u16,
-        (mark, provisional): (Mark, Option<Time>),
-        frontier: Time,
-        now: Now,
-    ) {
+    pub(super) fn observe(&mut self, sender: u16, mark: Mark, has_lag: bool, now: Now) {
         if usize::from(sender) >= self.planned {
             self.strangers_until = Some(now.elapsed + STRANGER_SILENCE);
         }
-        self.has_new_marks |= self.senders.observe(sender, mark, provisional);
-        self.has_new_provisionals |= provisional.is_some();
-        if !self.frontiers.is_empty() {
-            let index = usize::from(sender);
-            let count = self.frontiers.len().max(index + 1);
-            self.frontiers.resize(count, Time::MIN);
-            self.has_new_frontiers |= self.frontiers[index] != frontier;
-            self.frontiers[index] = frontier;
-            self.frontier = lowest(&self.frontiers);
-        }
+        self.has_new_marks |= self.senders.observe(sender, mark, has_lag);
+        self.slowest_with_lag = self.senders.slowest_with_lag();
     }
 
     pub(super) fn forget_silent_strangers(&mut self, now: Now) {
-        if self
-            .strangers_until
-            .take_if(|until| *until <= now.elapsed)
-            .is_some()
-        {
-            self.senders.truncate(self.planned);
-            self.frontiers.truncate(self.planned);
-            self.frontier = lowest(&self.frontiers);
+        if self.strangers_until.is_some_and(|it| it <= now.elapsed) {
+            self.strangers_until = None;
+            self.senders.resize(self.planned);
+            self.slowest_with_lag = self.senders.slowest_with_lag();
         }
     }
 
     /// Stores what the senders have reported, which may be too much for an offset's metadata.
-    pub(super) fn flush(
-        &mut self,
-        topic: &str,
-        run: u64,
-        log: &mut StateLog,
-    ) -> Result<(), BoxError> {
+    pub(super) fn flush(&mut self, topic: &str, log: &mut StateLog) -> Result<(), BoxError> {
         if std::mem::take(&mut self.has_new_marks) {
-            let marks = postcard::to_stdvec(&self.senders.marks())?;
-            log.write(&key("watermarks", topic), Some(&marks))?;
-        }
-        // A task opens again within a run after a panic, and a finished sender repeats nothing.
-        if std::mem::take(&mut self.has_new_provisionals) {
-            let all = self.senders.provisionals();
-            let all = Vec::from_iter(all.map(|watermark| Provisional { run, watermark }));
-            log.write(
-                &key("provisional", topic),
-                Some(&postcard::to_stdvec(&all)?),
-            )?;
-        }
-        if std::mem::take(&mut self.has_new_frontiers) {
-            let frontiers = postcard::to_stdvec(&self.frontiers)?;
-            log.write(&key("frontiers", topic), Some(&frontiers))?;
+            let marks = postcard::to_stdvec(self.senders.marks())?;
+            log.write(&key("marks", topic), Some(&marks))?;
         }
         Ok(())
     }
 }
 
-fn lowest(frontiers: &[Time]) -> Time {
-    frontiers.iter().copied().min().unwrap_or(Time::MAX)
+/// A plan of version 1 has stored each sender's watermark, and whether the sender was idle.
+fn stored_marks(store: &Store, topic: &str) -> Result<Vec<Mark>> {
+    if let Some(marks) = load(store, "marks", topic)? {
+        return Ok(marks);
+    }
+    let watermarks: Vec<(Time, bool)> = load(store, "watermarks", topic)?.unwrap_or_default();
+    let marks = watermarks.into_iter().map(|(watermark, _)| Mark {
+        watermark,
+        frontier: Position::MIN,
+    });
+    Ok(marks.collect())
 }
 
-fn load<T: crate::Stored>(store: &Store, what: &str, topic: &str) -> Result<Vec<T>> {
-    let read = store.read(&key(what, topic), |bytes| Ok(postcard::from_bytes(bytes)?))?;
-    Ok(read.unwrap_or_default())
+fn load<T: crate::Stored>(store: &Store, what: &str, topic: &str) -> Result<Option<T>> {
+    store.read(&key(what, topic), |bytes| Ok(postcard::from_bytes(bytes)?))
 }
 
-/// No step has an empty name, so no cache uses this key.
+/// No operator has an empty name, so no cache uses this key.
 fn key(what: &str, topic: &str) -> Vec<u8> {
     format!("/{what}/{topic}").into_bytes()
 }

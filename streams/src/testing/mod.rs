@@ -40,6 +40,7 @@ pub fn at(time: &str) -> Time {
 ///
 /// The clock shows the time of the newest event sent, unless it is [set](TestDriver::set_clock).
 /// Time passes only when the test says so. Everything but sending and crashing also commits.
+/// Events that are sent between two commits are processed in their order, as in a backlog.
 ///
 /// # Panics
 /// The methods panic with the app's error where a running app would end with it.
@@ -101,7 +102,8 @@ impl TestDriver {
     pub fn manual_watermarks(mut self) -> Self {
         for node in &mut self.graph.nodes {
             if let Work::Read(reading) = &mut node.work {
-                reading.topic.time.disorder = Duration::MAX;
+                reading.topic.time.disorder = Duration::ZERO;
+                reading.topic.time.is_manual = true;
             }
         }
         Self {
@@ -151,6 +153,13 @@ impl TestDriver {
             .into_iter()
             .map(SetAside::new)
             .collect()
+    }
+
+    /// The number of events so far that came too late to be handled in their order: after a commit
+    /// that had processed a later one.
+    #[track_caller]
+    pub fn stragglers(&self) -> u64 {
+        self.run(|simulation| simulation.settle().map(|()| simulation.stragglers()))
     }
 
     /// Sets the clock without letting time pass. From then on events do not move it.
@@ -242,6 +251,7 @@ impl TestDriver {
                 let mut plan = or_panic(plan);
                 // No time passes while the driver works, so no input can wait for another.
                 plan.patience = Duration::ZERO;
+                plan.straggler_wait = Duration::ZERO;
                 let now = Now {
                     wall: Time::from_millis(0),
                     elapsed: Duration::ZERO,

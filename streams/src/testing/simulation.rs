@@ -15,7 +15,7 @@ use crate::task::{
     Announce, Batch, CHUNK_RECORDS, Commit, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId,
     Worked,
 };
-use crate::time::{Now, TopicTime};
+use crate::time::{Newest, Now, TopicTime};
 use crate::topology::Plan;
 
 /// The batches of a partition, each with the offset after it.
@@ -27,6 +27,8 @@ struct Topics {
     /// The records that the test has not taken yet, in the order in which they were written.
     untaken: BTreeMap<Arc<str>, Vec<Record>>,
     times: BTreeMap<Arc<str>, TopicTime>,
+    /// The stragglers of all commits.
+    stragglers: u64,
 }
 
 impl Topics {
@@ -130,6 +132,7 @@ impl SimulatedTask {
     }
 
     fn commit(&mut self, commit: Commit, topics: &mut Topics) {
+        topics.stragglers += commit.counts.stragglers;
         for batch in commit.output {
             topics.append(batch);
         }
@@ -199,30 +202,38 @@ impl Simulation {
         Ok(())
     }
 
+    /// Tells each task how far the others have read.
+    fn share_progress(&mut self) {
+        let mut newest = Newest::default();
+        let mut all_have_ended = true;
+        for SimulatedTask { task, .. } in &self.tasks {
+            task.note_positions(&mut newest);
+            let mut inputs = task.inputs.iter();
+            all_have_ended &= task.fill().is_none()
+                && !inputs.any(|input| !input.is_moved() && input.is_before_end());
+        }
+        for simulated in &mut self.tasks {
+            simulated.task.follow(&newest, all_have_ended, self.now);
+        }
+    }
+
     /// Works and commits until nothing more happens.
     pub(super) fn settle(&mut self) -> Result<()> {
-        let watermarks = |tasks: &[SimulatedTask]| {
-            Vec::from_iter(tasks.iter().map(|simulated| simulated.task.watermark()))
-        };
-        let mut before = Vec::new();
-        loop {
-            while self.commit(Announce::Changes)? {}
-            let after = watermarks(&self.tasks);
-            if before == after {
-                return Ok(());
-            }
-            before = after;
-            // Idle tasks would repeat their marks for ever. Each round takes them a stage further.
-            for _ in 1..self.plan.stages.len() {
-                self.commit(Announce::ChangesAndIdleness)?;
-            }
-        }
+        // A partition may follow the clock without a commit, and others follow it in the next round.
+        while self.commit(Announce::Changes)? || self.commit(Announce::Changes)? {}
+        Ok(())
     }
 
     /// Lets each task work and commit once, and returns whether any had something to commit.
     fn commit(&mut self, announce: Announce) -> Result<bool> {
         self.work()?;
+        self.share_progress();
+        self.work()?;
         self.seal(announce)
+    }
+
+    pub(super) fn stragglers(&self) -> u64 {
+        self.topics.stragglers
     }
 
     /// Commits what the tasks have done, and returns whether any had something to commit.
@@ -274,21 +285,31 @@ impl Simulation {
             .try_for_each(|task| task.reopen(&self.plan, self.now))
     }
 
-    /// Ends the inputs stage by stage.
+    /// Ends the inputs stage by stage, closes all windows and fires all timers.
     pub(super) fn finish(&mut self) -> Result<()> {
+        self.run_bounded(true)
+    }
+
+    /// Ends the inputs stage by stage, and leaves windows open.
+    #[cfg(test)]
+    fn catch_up(&mut self) -> Result<()> {
+        self.run_bounded(false)
+    }
+
+    fn run_bounded(&mut self, drains: bool) -> Result<()> {
         self.settle()?;
-        while self.end_complete_inputs() {
+        while self.end_complete_inputs(drains) {
             self.settle()?;
         }
         Ok(())
     }
 
     /// Ends the inputs whose writers have finished, and returns whether any task has not.
-    fn end_complete_inputs(&mut self) -> bool {
+    fn end_complete_inputs(&mut self, drains: bool) -> bool {
         let unfinished = self.tasks.iter().filter(|task| !task.is_finished);
         let unfinished: Vec<_> = unfinished.map(|task| task.id.stage).collect();
         for simulated in &mut self.tasks {
-            simulated.task.end_at(|topic| {
+            simulated.task.end_at(drains, |topic| {
                 let mut writers = self.plan.writers_of(topic);
                 let is_complete = writers.all(|stage| !unfinished.contains(&stage));
                 is_complete.then(|| self.topics.end(topic, simulated.id.partition))

@@ -1,22 +1,27 @@
-//! Points in time, watermarks and timers.
+//! Points in time, the order of events, watermarks, frontiers and timers.
 
+mod mark;
+mod newest;
+mod order;
 mod partition;
 mod timers;
-mod watermark;
 mod writers;
 
 use std::fmt;
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
+pub(crate) use highwater_streams_plan::order::{OrderKey, Position};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::mark::{Mark, Senders, frontier_at};
+pub(crate) use self::newest::{Around, Neighbours, Newest, STRAGGLER_WAIT, Sightings};
+pub(crate) use self::order::{AT_ONCE, OrderKeys, order_at};
 pub(crate) use self::partition::{
     Known, Pace, PartitionTime, TimeSettings, TopicTime, Wait, Writers,
 };
 pub(crate) use self::timers::{Expiry, Timers};
-pub(crate) use self::watermark::{Bounds, Mark, Provisional, Senders};
-pub(crate) use self::writers::WriterLog;
+pub(crate) use self::writers::{Published, WriterLog};
 
 /// A point in time, in milliseconds since 1970-01-01T00:00Z. Arithmetic saturates.
 ///

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use highwater_streams_plan::HoldReason;
 
-use super::{Bounds, Now, Time};
+use super::{Now, Sightings, Time};
 
 /// How long the newest event must stay the newest before time follows the clock.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
@@ -20,7 +20,11 @@ const RECOVERY: Duration = Duration::from_secs(3);
 /// An event is recent if it is less than this, and the stated delay, behind the clock.
 const RECENT: Duration = Duration::from_mins(1);
 /// Unless a delay is stated, an event may take this much longer to arrive than the last one did.
-const ALLOWANCE: Duration = Duration::from_secs(30);
+/// Highwater's and Kafka's producers retry for this long.
+const ALLOWANCE: Duration = Duration::from_mins(2);
+/// How long producers get to deliver what they hold after a start or an outage, and how long a
+/// topic with only old events must be silent before it follows a live one.
+const SETTLING: Duration = Duration::from_secs(30);
 /// History counts as being loaded until nothing has arrived for this long.
 const LOADING_PAUSE: Duration = Duration::from_mins(5);
 
@@ -33,6 +37,8 @@ pub(crate) struct TimeSettings {
     pub(crate) max_lead: Duration,
     /// The broker stamps the events, so none arrives delayed.
     pub(crate) is_stamped: bool,
+    /// Only a test moves the watermark, and with it the stream time.
+    pub(crate) is_manual: bool,
 }
 
 impl Default for TimeSettings {
@@ -43,6 +49,7 @@ impl Default for TimeSettings {
             idle_after: None,
             max_lead: Duration::from_secs(1),
             is_stamped: false,
+            is_manual: false,
         }
     }
 }
@@ -64,6 +71,8 @@ pub(crate) enum Pace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) watermark: Time,
+    /// The greatest event time, without those that were too far ahead of the clock.
+    pub(crate) stream_time: Time,
     pub(crate) pace: Pace,
     /// The clock when an old event was last written to it.
     pub(crate) loaded_at: Time,
@@ -72,16 +81,17 @@ pub(crate) struct Known {
 impl Known {
     pub(crate) const NOTHING: Self = Self {
         watermark: Time::MIN,
+        stream_time: Time::MIN,
         pace: Pace::Unknown,
         loaded_at: Time::MIN,
     };
 
-    /// The time of the event that has set the watermark.
-    fn newest(self, settings: TimeSettings) -> Time {
-        match self.watermark {
-            Time::MIN => Time::MIN,
-            watermark => watermark + settings.disorder,
+    /// The stream time. Offsets that were committed without one imply it by their watermark.
+    pub(crate) fn newest(self, settings: TimeSettings) -> Time {
+        if self.stream_time > Time::MIN || self.watermark == Time::MIN {
+            return self.stream_time;
         }
+        self.watermark + settings.disorder
     }
 }
 
@@ -147,11 +157,14 @@ pub(crate) enum Wait {
 pub(crate) struct PartitionTime {
     settings: TimeSettings,
     pub(crate) known: Known,
-    pub(crate) newest: Time,
     /// The newest event that was too far ahead of the clock to count.
     ahead: Time,
     /// By the clock.
     followed: Time,
+    /// The watermark that other partitions have given it while it was idle or had ended.
+    passed: Time,
+    /// The stream times of those partitions.
+    others: Sightings<Time>,
     /// How far behind the clock it was at the last confirmation, if it followed.
     distance: Option<Duration>,
     writers: Writers,
@@ -162,17 +175,20 @@ pub(crate) struct PartitionTime {
     away_until: Option<Duration>,
     /// The last confirmation, unless records have come since.
     quiet_at: Option<Duration>,
-    is_idle: bool,
 }
 
 impl PartitionTime {
     pub(crate) fn new(settings: TimeSettings, known: Known, writers: Writers, now: Now) -> Self {
         Self {
             settings,
-            known,
-            newest: known.newest(settings),
+            known: Known {
+                stream_time: known.newest(settings),
+                ..known
+            },
             ahead: Time::MIN,
             followed: Time::MIN,
+            passed: Time::MIN,
+            others: Sightings::new(Duration::ZERO),
             distance: None,
             writers,
             anchor: now,
@@ -180,25 +196,41 @@ impl PartitionTime {
             rose_at: now.elapsed,
             away_until: None,
             quiet_at: None,
-            is_idle: false,
         }
     }
 
     pub(crate) fn records_arrived(&mut self, now: Now) {
         self.arrived_at = now.elapsed;
-        (self.quiet_at, self.is_idle) = (None, false);
+        self.quiet_at = None;
+    }
+
+    /// Whether an event is too far ahead of the clock to move time.
+    #[inline]
+    pub(crate) fn is_in_future(&self, time: Time, now: Now) -> bool {
+        time > self.known.stream_time
+            && time > now.wall + self.settings.max_lead
+            && !self.settings.is_manual
+    }
+
+    /// The stream time of an event that comes next.
+    #[inline]
+    pub(crate) fn stream_time_of(&self, time: Time, now: Now) -> Time {
+        if self.settings.is_manual || self.is_in_future(time, now) {
+            return self.known.stream_time;
+        }
+        self.known.stream_time.max(time)
     }
 
     /// `is_new` if the event was written after the task had read to the end.
     #[inline]
     pub(crate) fn observe(&mut self, time: Time, is_new: bool, now: Now) {
-        if time > self.newest {
+        if time > self.known.stream_time && !self.settings.is_manual {
             self.observe_newest(time, is_new, now);
         }
     }
 
     fn observe_newest(&mut self, time: Time, is_new: bool, now: Now) {
-        if time > now.wall + self.settings.max_lead {
+        if self.is_in_future(time, now) {
             self.ahead = self.ahead.max(time);
             // If all clocks are fast, only the clock can move time. Among old events, one that is
             // far ahead may be a stray in a history.
@@ -214,7 +246,8 @@ impl PartitionTime {
             return;
         }
         self.known.watermark = self.known.watermark.max(time - self.settings.disorder);
-        (self.newest, self.rose_at) = (time, now.elapsed);
+        self.known.stream_time = time;
+        self.rose_at = now.elapsed;
         if self.is_recent(time, now) {
             let age = now.wall.as_millis().saturating_sub(time.as_millis());
             let delay = Duration::from_millis(age.try_into().unwrap_or(0));
@@ -231,6 +264,13 @@ impl PartitionTime {
         time > now.wall - RECENT.saturating_add(stated)
     }
 
+    /// Sets the watermark as a test says.
+    pub(crate) fn raise(&mut self, watermark: Time) {
+        self.known.watermark = self.known.watermark.max(watermark);
+        let stream_time = watermark + self.settings.disorder;
+        self.known.stream_time = self.known.stream_time.max(stream_time);
+    }
+
     /// Believes a clock that a test has set.
     pub(crate) fn trust_clock(&mut self, now: Now) {
         self.anchor = now;
@@ -239,7 +279,7 @@ impl PartitionTime {
     /// The leader may have been away until now. That time was no silence of the producers.
     pub(crate) fn leader_was_away(&mut self, now: Now) {
         self.away_until = Some(now.elapsed);
-        (self.quiet_at, self.is_idle) = (None, false);
+        self.quiet_at = None;
     }
 
     /// Everything that the leader had when it was `asked` is processed.
@@ -263,7 +303,7 @@ impl PartitionTime {
             let since_anchor = asked.elapsed.saturating_sub(self.anchor.elapsed);
             let mut clock = asked.wall.min(self.anchor.wall + since_anchor);
             // While producers catch up, the newest event of the topic says how far they are.
-            let is_recovering = self.away_until.is_some_and(|at| !has_passed(at, ALLOWANCE));
+            let is_recovering = self.away_until.is_some_and(|at| !has_passed(at, SETTLING));
             if topic.is_loading || (is_recovering && stated.is_none()) {
                 clock = clock.min(topic.newest + seen);
             }
@@ -279,15 +319,32 @@ impl PartitionTime {
         self.quiet_at = has_passed(self.arrived_at, QUIET_AFTER).then_some(asked.elapsed);
         let may_idle = self.distance.is_none() || matches!(self.writers, Writers::Decide(_));
         let idle_after = self.settings.idle_after.filter(|_| may_idle);
-        self.is_idle = self.quiet_at.is_some()
+        let is_idle = self.quiet_at.is_some()
             && idle_after.is_some_and(|span| has_passed(self.arrived_at, span));
+        if let Some(stream_time) = self.others.take_older(asked.elapsed)
+            && is_idle
+        {
+            self.follow(stream_time);
+        }
+    }
+
+    /// The partitions that this one meets have reached a stream time.
+    pub(crate) fn others_reached(&mut self, stream_time: Time, now: Now) {
+        if self.may_idle() {
+            self.others.note(stream_time, now.elapsed);
+        }
+    }
+
+    /// Lets time go on to the stream time of other partitions.
+    pub(crate) fn follow(&mut self, stream_time: Time) {
+        self.passed = self.passed.max(stream_time - self.settings.disorder);
     }
 
     /// The delay with which its producers deliver, if they are known to be at the present.
     fn seen_delay(&self, asked: Now, topic: TopicTime) -> Option<Duration> {
         let stated = self.settings.max_delay;
         match (self.known.pace, topic.live) {
-            _ if stated == Some(Duration::MAX) => None,
+            _ if stated == Some(Duration::MAX) || self.settings.is_manual => None,
             _ if self.settings.is_stamped => Some(Duration::ZERO),
             (Pace::Loading, _) => None,
             (Pace::Live { delay }, _) => Some(delay),
@@ -300,7 +357,7 @@ impl PartitionTime {
             // history.
             _ => {
                 let is_rare =
-                    topic.newest > Time::MIN && asked.elapsed >= self.arrived_at + ALLOWANCE;
+                    topic.newest > Time::MIN && asked.elapsed >= self.arrived_at + SETTLING;
                 let follows = topic.live_neighbour.is_some()
                     && !topic.is_loading
                     && (is_rare || stated.is_some());
@@ -320,7 +377,7 @@ impl PartitionTime {
     /// Whether it has had events lately, but only such as are too far ahead.
     fn is_ahead(&self, now: Now) -> bool {
         self.ahead > now.wall + self.settings.max_lead
-            && !self.is_recent(self.newest, now)
+            && !self.is_recent(self.known.stream_time, now)
             && now.elapsed < self.arrived_at + RECENT
     }
 
@@ -329,15 +386,23 @@ impl PartitionTime {
             .is_some_and(|at| now.elapsed <= at + CONFIRMATION_LASTS)
     }
 
-    #[inline]
-    pub(crate) fn bounds(&self, now: Now) -> Bounds {
+    /// The watermark by the partition's own events, its writers and the clock.
+    pub(crate) fn own_watermark(&self) -> Time {
         let own = self.known.watermark.max(self.followed);
-        let watermark = match self.writers {
+        match self.writers {
             Writers::None => own,
             Writers::Limit(limit) => own.min(limit),
             Writers::Decide(watermark) => watermark,
-        };
-        Bounds::of(watermark, self.is_idle && self.is_quiet(now))
+        }
+    }
+
+    pub(crate) fn watermark(&self) -> Time {
+        self.own_watermark().max(self.passed)
+    }
+
+    /// Whether other partitions move its watermark.
+    pub(crate) fn is_following(&self) -> bool {
+        self.passed > self.own_watermark()
     }
 
     /// Whether the program lets time go on without it when it has nothing to read.
@@ -405,34 +470,36 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_idle_only_while_its_leader_confirms_it() {
+    fn an_idle_partition_follows_only_what_was_seen_before_its_leader_was_asked() {
         let mut partition = partition(TimeSettings {
             idle_after: Some(Duration::from_secs(1)),
             ..TimeSettings::default()
         });
+        partition.others_reached(second(50).wall, second(0));
         partition.confirm_end(second(0), TopicTime::UNKNOWN);
-        assert!(!partition.bounds(second(2)).is_idle());
+        assert_eq!(partition.watermark(), Time::MIN);
+        partition.others_reached(second(60).wall, second(1));
+        partition.others_reached(second(70).wall, second(3));
         partition.confirm_end(second(2), TopicTime::UNKNOWN);
-        assert!(partition.bounds(second(2)).is_idle());
-        assert!(!partition.bounds(second(9)).is_idle());
+        assert_eq!(partition.watermark(), second(60).wall);
         assert_eq!(partition.hold_reason(second(9)), HoldReason::Unconfirmed);
     }
 
     #[test]
     fn an_outage_does_not_count_as_silence() {
         let (mut partition, topic) = live();
-        partition.leader_was_away(second(100));
-        partition.confirm_end(second(129), topic);
-        assert_eq!(partition.bounds(second(129)).watermark(), second(0).wall);
-        partition.confirm_end(second(130), topic);
-        assert_eq!(partition.bounds(second(130)).watermark(), second(100).wall);
+        partition.leader_was_away(second(200));
+        partition.confirm_end(second(229), topic);
+        assert_eq!(partition.watermark(), second(0).wall);
+        partition.confirm_end(second(230), topic);
+        assert_eq!(partition.watermark(), second(110).wall);
     }
 
     #[test]
     fn time_follows_the_clock_only_up_to_the_last_confirmation() {
         let (mut partition, topic) = live();
-        partition.confirm_end(second(35), topic);
-        assert_eq!(partition.bounds(second(37)).watermark(), second(5).wall);
+        partition.confirm_end(second(125), topic);
+        assert_eq!(partition.watermark(), second(5).wall);
     }
 
     #[test]
@@ -440,7 +507,7 @@ mod tests {
         let (mut partition, _) = live();
         partition.observe(second(10).wall, true, second(100));
         partition.confirm_end(second(1000), TopicTime::UNKNOWN);
-        assert_eq!(partition.bounds(second(1000)).watermark(), second(10).wall);
+        assert_eq!(partition.watermark(), second(10).wall);
         assert_eq!(partition.wait(second(1000)), Some(Wait::MoreHistory));
     }
 
@@ -459,9 +526,9 @@ mod tests {
         let (mut partition, topic) = live();
         let jumped = Now {
             wall: second(3600).wall,
-            ..second(40)
+            ..second(130)
         };
         partition.confirm_end(jumped, topic);
-        assert_eq!(partition.bounds(jumped).watermark(), second(10).wall);
+        assert_eq!(partition.watermark(), second(10).wall);
     }
 }

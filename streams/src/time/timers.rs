@@ -58,19 +58,6 @@ impl<T> Timers<T> {
         self.queue.first_key_value().map(|((due, ..), _)| *due)
     }
 
-    /// The last time at which no timer is due.
-    pub(crate) fn last_quiet(&self) -> Time {
-        self.next_due().map_or(Time::MAX, |due| due.plus(-1))
-    }
-
-    /// The time from which more than `count` timers are due.
-    pub(crate) fn due_after(&self, count: usize) -> Option<Time> {
-        if self.queue.len() <= count {
-            return None;
-        }
-        self.queue.keys().nth(count).map(|(due, ..)| *due)
-    }
-
     /// Removes the first timer if it is due at or before `until`.
     pub(crate) fn pop(&mut self, until: Time) -> Option<(Time, u64, T)> {
         let first = self

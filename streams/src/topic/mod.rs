@@ -195,7 +195,10 @@ impl<K: Key, V: Value> Topic<K, V> {
     /// live partition is quiet, its watermark follows the clock at this distance and the disorder,
     /// so that the last window closes. With `Duration::MAX` only events move time.
     ///
-    /// Unless set, it is 30 s more than the partition's newest event took.
+    /// Unless set, it is two minutes more than the partition's newest event took.
+    ///
+    /// It also replaces the second for which an operator that depends on order waits beside a quiet
+    /// partition.
     pub fn max_delay(mut self, delay: Duration) -> Self {
         self.settings.time.max_delay = Some(delay);
         self

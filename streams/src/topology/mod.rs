@@ -2,8 +2,8 @@
 
 mod compatibility;
 mod fills;
-mod lookups;
 mod needs;
+mod ordering;
 mod patterns;
 mod plan;
 mod planner;
@@ -19,6 +19,8 @@ use bytes::Bytes;
 use highwater_proto::batch::Record;
 
 pub(crate) use self::fills::FillRole;
+pub(crate) use self::needs::Needs;
+pub(crate) use self::ordering::{Ordering, Waits};
 pub(crate) use self::plan::{Plan, PlannedStep, Stage, duplicate};
 pub(crate) use self::routes::{Place, Routes};
 use crate::error::{Error, Result};
@@ -56,7 +58,8 @@ pub(crate) struct WholeTopic {
 }
 
 impl Graph {
-    pub(crate) fn add(&mut self, node: Node) -> usize {
+    pub(crate) fn add(&mut self, mut node: Node) -> usize {
+        node.number = self.nodes.len() as u64;
         self.nodes.push(node);
         self.nodes.len() - 1
     }
@@ -154,6 +157,8 @@ pub(crate) enum Work {
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) kind: String,
+    /// Its place in the program, which orders the timers of different operators.
+    pub(crate) number: u64,
     /// The kind, and the settings that must not change while the step has state.
     pub(crate) definition: String,
     pub(crate) work: Work,
@@ -167,8 +172,16 @@ pub(crate) struct Node {
     pub(crate) scatters_keys: bool,
     /// It depends on the watermark.
     pub(crate) uses_time: bool,
-    /// It needs each change of the tables before it at once, and not only at a commit.
-    pub(crate) needs_every_change: bool,
+    /// How its results depend on the order of its input.
+    pub(crate) ordering: Ordering,
+    /// The program lets it take its input as it arrives.
+    pub(crate) in_arrival_order: bool,
+    /// The stream time of its results is their event time, since they waited for the watermark.
+    pub(crate) retimes: bool,
+    /// How long a join of streams accepts events behind the watermark.
+    pub(crate) grace: Duration,
+    /// A later operator uses the events for which a join of streams has found no partner.
+    pub(crate) emits_unmatched: bool,
     /// It shows the places of events to the program.
     pub(crate) shows_place: bool,
     pub(crate) rows: Rows,
@@ -178,8 +191,6 @@ pub(crate) struct Node {
     pub(crate) can_sort: bool,
     /// It is a part of one that has.
     pub(crate) in_time_order: bool,
-    /// For such a part: how long the rows of each input live.
-    pub(crate) input_spans: [Option<Duration>; 2],
     /// If an upgrade adds it, it gets the events that the app has read already.
     pub(crate) wants_history: bool,
     /// How long its entries live, or the rows that it looks up.
@@ -213,6 +224,7 @@ impl Node {
         Self {
             name: kind.to_owned(),
             kind: kind.to_owned(),
+            number: 0,
             definition: kind.to_owned(),
             work,
             inputs,
@@ -221,13 +233,16 @@ impl Node {
             is_keyed: false,
             scatters_keys: false,
             uses_time: false,
-            needs_every_change: false,
+            ordering: Ordering::Ignores,
+            in_arrival_order: false,
+            retimes: false,
+            grace: Duration::ZERO,
+            emits_unmatched: false,
             shows_place: false,
             rows: Rows::Ignores,
             keeps_times: false,
             can_sort: false,
             in_time_order: false,
-            input_spans: [None; 2],
             wants_history: false,
             time_to_live: None,
             is_move: false,
@@ -262,6 +277,21 @@ impl Node {
             can_sort: true,
             ..self.keyed()
         }
+    }
+
+    /// An operator that works by key and takes its input in some order.
+    pub(crate) fn ordered(self, ordering: Ordering) -> Self {
+        Self {
+            retimes: self.retimes || ordering == Ordering::ByEventTime,
+            ordering,
+            ..self.keyed()
+        }
+    }
+
+    /// Whether the input at this index is the table of a plain lookup. Such a table has no say in
+    /// the time of the results, so a silent one never stops a window.
+    pub(crate) fn takes_only_rows(&self, input: usize) -> bool {
+        self.rows == Rows::LooksUp && input == 1
     }
 
     pub(crate) fn with_rows(self, rows: Rows) -> Self {

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use super::Rows;
+use super::ordering::Waits;
 use super::planner::Placed;
+use super::{Ordering, Port, Rows};
+use crate::steps::LATE;
 
 /// What a step, or one after it, depends on.
 #[derive(Clone, Copy, Debug, Default)]
@@ -12,6 +14,14 @@ pub(crate) struct Needs {
     pub(crate) time: bool,
     /// The watermark, if only to publish it with an output.
     pub(crate) published_time: bool,
+    /// A later operator depends on the watermark, and so on the stream times of its results.
+    pub(crate) stream_times: bool,
+    /// A later operator depends on the order keys of its results.
+    pub(crate) order: bool,
+    /// A later operator waits for its frontier, or the app publishes that with an output.
+    pub(crate) frontier: bool,
+    /// A later operator needs each change of its table at once, and not only at a commit.
+    pub(crate) every_change: bool,
     /// Its events become the rows of a lookup.
     pub(crate) rows: bool,
     /// Its events look up such rows.
@@ -25,9 +35,9 @@ pub(crate) struct Needs {
 }
 
 impl Needs {
-    /// Whether results depend on the order of its events among those of other inputs.
-    pub(crate) fn is_ordered(self) -> bool {
-        self.rows || self.lookups
+    /// Whether each single result matters, and not only the last row of each key.
+    pub(crate) fn is_exact(self) -> bool {
+        self.order || self.stream_times
     }
 
     pub(crate) fn carries_time(self) -> bool {
@@ -44,6 +54,11 @@ pub(super) fn sources(placed: &[Placed], index: usize) -> Vec<(usize, usize)> {
     Vec::from_iter(node.inputs.iter().map(|edge| edge.from.node).enumerate())
 }
 
+fn is_read(placed: &[Placed], node: usize, output: usize) -> bool {
+    let mut edges = placed.iter().flat_map(|it| &it.node.inputs);
+    edges.any(|edge| edge.from == Port { node, output })
+}
+
 /// How long the rows of a node live, if no step behind `expire_after` changes their times.
 fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
     let node = &placed[index].node;
@@ -53,41 +68,50 @@ fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
     }
 }
 
-pub(super) fn propagate(placed: &mut [Placed]) -> Vec<Needs> {
+/// The needs of each node, and what each waits for. `goes_first` is [`loaded_first`].
+pub(super) fn propagate(placed: &mut [Placed], goes_first: &[bool]) -> (Vec<Needs>, Vec<Waits>) {
     let mut all = vec![Needs::default(); placed.len()];
+    let mut waits = vec![Waits::ForNothing; placed.len()];
     for index in (0..placed.len()).rev() {
         let node = &placed[index].node;
         all[index].time |= node.uses_time;
         all[index].published_time |= node.published_target().is_some();
+        all[index].frontier |= node.published_target().is_some();
         all[index].place |= node.shows_place;
         let (own, is_lookup) = (all[index], node.rows == Rows::LooksUp);
         let placed_keys = node.is_keyed || (own.placed_keys && !node.scatters_keys);
         let state = node.is_keyed || (own.state && !node.is_move);
-        let needs_every_change = node.needs_every_change;
+        waits[index] = Waits::of(node, own, goes_first[index]);
+        let takes_order = waits[index].sorts() || node.ordering == Ordering::ComparesKeys;
+        let takes_changes = takes_order || is_lookup || node.uses_time;
+        // The former keys of late events order them also behind an operator that retimes.
+        let keeps_keys = !node.retimes || is_read(placed, index, LATE);
+        let passes_order = own.order && keeps_keys && !node.in_arrival_order;
+        let takes_frontier = waits[index] == Waits::ForFrontier || (own.frontier && !node.retimes);
         if matches!(node.rows, Rows::LooksUp | Rows::LooksUpVersions) {
             placed[index].node.time_to_live = time_to_live(placed, node.inputs[1].from.node);
         }
         for (input, source) in sources(placed, index) {
-            if placed[index].node.in_time_order {
-                placed[index].node.input_spans[input] = time_to_live(placed, source);
-            }
-            placed[source].node.needs_every_change |= needs_every_change;
             let needs = &mut all[source];
             needs.placed_keys |= placed_keys && !placed[source].node.is_move;
             needs.state |= state;
+            needs.order |= takes_order || passes_order;
+            needs.frontier |= takes_frontier;
+            needs.every_change |= takes_changes || own.every_change;
             // A lookup takes nothing from its table but the rows.
             if is_lookup && input == 1 {
                 needs.rows = true;
                 continue;
             }
             needs.time |= own.time;
+            needs.stream_times |= own.time;
             needs.published_time |= own.published_time;
             needs.rows |= own.rows;
             needs.lookups |= own.lookups || is_lookup;
             needs.place |= own.place;
         }
     }
-    all
+    (all, waits)
 }
 
 /// For each node, whether all topics that it stems from are loaded first.

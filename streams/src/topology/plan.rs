@@ -9,10 +9,11 @@ use highwater_streams_plan::{self as stored, topics};
 use super::fills::{self, FillRole, Route};
 use super::needs::{self, Needs};
 use super::planner::{self, Given, Placed};
-use super::{Graph, Node, Reading, lookups};
+use super::{Graph, Node, Reading, Waits, ordering};
+use crate::Time;
 use crate::error::{Error, Result};
 use crate::task::{Limits, Progress, TaskId, Tolerance};
-use crate::time::TopicTime;
+use crate::time::{Neighbours, Position, STRAGGLER_WAIT, TopicTime};
 use crate::topic::pattern;
 
 /// How long a task waits for a slower input that does not advance.
@@ -21,8 +22,6 @@ const MAX_NAME_BYTES: usize = 100;
 
 pub(crate) struct Plan {
     pub(crate) app: String,
-    /// Tells what its tasks write from what those of any other run have. The runtime draws it.
-    pub(crate) run: u64,
     pub(crate) stages: Vec<Stage>,
     /// The topics that each copy holds whole.
     pub(super) everywhere: BTreeSet<String>,
@@ -42,6 +41,8 @@ pub(crate) struct Plan {
     /// That of the last fill.
     pub(crate) epoch: u64,
     pub(crate) patience: Duration,
+    /// See [`STRAGGLER_WAIT`].
+    pub(crate) straggler_wait: Duration,
     /// What the program's author should know about it, or about this upgrade.
     pub(crate) warnings: Vec<String>,
 }
@@ -63,10 +64,33 @@ pub(crate) struct PlannedStep {
     pub(crate) goes_first: bool,
     /// Its part in each fill, by epoch.
     pub(crate) fills: BTreeMap<u64, FillRole>,
-    /// No step before it in its stage holds events or the watermark back.
-    pub(crate) is_direct: bool,
+    /// What its events wait for before it takes them.
+    pub(crate) waits: Waits,
+    /// An event's own watermark is its stream time less this.
+    pub(crate) disorder: Duration,
+    /// The same for its results.
+    pub(crate) result_disorder: Duration,
+    /// For an input topic, its [`Position::input`].
+    pub(crate) rank: u16,
+    /// For an input topic, the topics that it meets.
+    pub(crate) neighbours: Neighbours,
     /// A step before it in its stage drops the events that come a second time.
     pub(crate) is_deduplicated: bool,
+}
+
+impl PlannedStep {
+    /// For an input topic: the position that a partition with this progress has reached.
+    pub(crate) fn position_of(&self, partition: u32, progress: &Progress) -> Position {
+        let settings = self.node.reading().map(|reading| reading.topic.time);
+        let stream_time = settings.map_or(Time::MIN, |it| progress.known.newest(it));
+        let next_record = Position {
+            partition,
+            offset: progress.offset,
+            ..Position::start_of(stream_time.as_millis(), self.rank)
+        };
+        let reached = Position::start_of(progress.reached.as_millis(), Position::FIRST_TOPIC);
+        next_record.max(reached)
+    }
 }
 
 impl Plan {
@@ -98,7 +122,6 @@ impl Plan {
         let everywhere = graph.everywhere.iter();
         let mut plan = Self {
             app: app.to_owned(),
-            run: 0,
             stages: Vec::new(),
             everywhere: everywhere.map(|it| it.topic.name.to_string()).collect(),
             outputs: BTreeMap::new(),
@@ -110,7 +133,8 @@ impl Plan {
             fills: fills::continued(&nodes, old),
             epoch: 0,
             patience: PATIENCE,
-            warnings: lookups::warnings(&placed),
+            straggler_wait: STRAGGLER_WAIT,
+            warnings: Vec::new(),
         };
         plan.add_outputs(&placed, existing);
         if !filled.is_empty() {
@@ -282,6 +306,16 @@ impl Plan {
         readings.find(|reading| *reading.topic.name == *topic)
     }
 
+    /// The source of each of the program's own input topics.
+    pub(crate) fn input_sources(&self) -> BTreeMap<&str, &PlannedStep> {
+        let steps = self.stages.iter().flat_map(|stage| &stage.steps);
+        let sources = steps.filter_map(|step| {
+            let reading = step.node.reading().filter(|it| it.moved_format.is_none())?;
+            Some((&*reading.topic.name, step))
+        });
+        sources.collect()
+    }
+
     pub(crate) fn is_moved(&self, topic: &str) -> bool {
         self.reading(topic)
             .is_some_and(|reading| reading.moved_format.is_some())
@@ -338,15 +372,25 @@ impl Plan {
             .position(|stage| stage.topics_of(0).any(|input| **input == *topic))
     }
 
-    /// The index of the stage that writes a moved topic.
-    pub(crate) fn sender_of(&self, reading: &Reading) -> Option<usize> {
+    /// The number of tasks that write a repartition topic. `None` for any other topic.
+    pub(crate) fn senders_of(&self, reading: &Reading) -> Option<u32> {
         reading.moved_format?;
-        self.writers_of(&reading.topic.name).next()
+        let mut steps = self.stages.iter().flat_map(|stage| &stage.steps);
+        let writes = |step: &&PlannedStep| {
+            let target = step.node.target.as_ref();
+            target.is_some_and(|target| target.name == reading.topic.name)
+        };
+        steps.find(writes).map(|sink| sink.partitions)
     }
 }
 
 fn stages(placed: &mut [Placed], fills: &[stored::Fill]) -> Vec<Stage> {
-    let (needs, goes_first) = (needs::propagate(placed), needs::loaded_first(placed));
+    let goes_first = needs::loaded_first(placed);
+    ordering::sort_scattered_input(placed);
+    let (needs, waits) = needs::propagate(placed, &goes_first);
+    let disorders = ordering::disorders(placed);
+    let ranks = ordering::ranks(placed, &needs);
+    let neighbours = ordering::neighbours(placed, &waits, &goes_first);
     let routes = Vec::from_iter(
         fills
             .iter()
@@ -361,7 +405,11 @@ fn stages(placed: &mut [Placed], fills: &[stored::Fill]) -> Vec<Stage> {
         fills: (routes.iter())
             .filter_map(|(epoch, roles)| Some((*epoch, *roles.get(&index)?)))
             .collect(),
-        is_direct: true,
+        waits: waits[index],
+        disorder: disorders[index].0,
+        result_disorder: disorders[index].1,
+        rank: ranks[index],
+        neighbours: neighbours[index].clone(),
         is_deduplicated: false,
     };
     let firsts: BTreeSet<_> = placed.iter().map(|placed| placed.stage).collect();
@@ -382,11 +430,6 @@ impl Stage {
                 let readers = &mut source.last_readers;
                 readers.resize(readers.len().max(edge.from.output + 1), None);
                 readers[edge.from.output] = Some((index, input));
-                let is_table = source
-                    .node
-                    .reading()
-                    .is_some_and(|reading| reading.is_table);
-                step.is_direct &= source.is_direct && !source.node.is_keyed && !is_table;
                 step.is_deduplicated |= source.is_deduplicated || source.node.kind == "deduplicate";
             }
             steps.push(step);
@@ -426,6 +469,11 @@ impl Stage {
 
     pub(crate) fn time_matters(&self) -> bool {
         self.steps.iter().any(|step| step.needs.time)
+    }
+
+    /// Whether an operator in this stage or a later one depends on the order of its events.
+    pub(crate) fn order_matters(&self) -> bool {
+        self.steps.iter().any(|step| step.needs.order)
     }
 
     /// Whether its watermark matters to this app or to those that read its outputs.

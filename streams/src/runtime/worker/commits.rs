@@ -41,7 +41,7 @@ impl Worker {
         let (now, settings) = (self.now(), &self.session.instance.settings);
         self.next_commit = now.elapsed + settings.commit_interval;
         let announce = if now.elapsed >= self.next_announcement {
-            Announce::ChangesAndIdleness
+            Announce::Changes
         } else {
             Announce::Nothing
         };
@@ -57,7 +57,7 @@ impl Worker {
                 }
                 if task.is_finished() {
                     finished.push(*id);
-                    if let Some(advice) = task.advice_at_end(now) {
+                    if let Some(advice) = task.advice_at_end() {
                         self.session.instance.warn("time at the end", advice);
                     }
                 }

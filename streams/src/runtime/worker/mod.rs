@@ -199,7 +199,6 @@ impl Worker {
             }
             self.wait(&mut inbox, has_work).await?;
         }
-        self.slots.tasks().for_each(Task::prepare_to_stop);
         self.commit_now().await?;
         let now = self.now();
         self.slots.by_task.values_mut().try_for_each(|slot| {
@@ -245,8 +244,13 @@ impl Worker {
                 self.slot(id).await?.is_wanted_as_standby = is_wanted
             }
             Command::Revoke(id, partition) => {
-                if let Some((task, _)) = self.slots.by_task.get_mut(&id).and_then(Slot::running) {
-                    task.prepare_to_stop();
+                if self
+                    .slots
+                    .by_task
+                    .get_mut(&id)
+                    .and_then(Slot::running)
+                    .is_some()
+                {
                     self.commit_now().await?;
                 }
                 if let Some(slot) = self.slots.by_task.get_mut(&id) {

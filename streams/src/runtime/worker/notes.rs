@@ -16,8 +16,6 @@ const SLOW_NOTE_LASTS: Duration = Duration::from_secs(15);
 pub(super) struct Notes {
     /// A sentence about a slow step, and when that was measured.
     slow: Option<(String, Duration)>,
-    /// A sentence about keys in the wrong partition.
-    misplaced: Option<String>,
 }
 
 impl Notes {
@@ -35,7 +33,7 @@ impl Notes {
         }
         let slow = self.slow.iter();
         let slow = slow.filter(|(_, at)| now.elapsed < *at + SLOW_NOTE_LASTS);
-        let notes = slow.map(|(note, _)| note).chain(&self.misplaced).cloned();
+        let notes = slow.map(|(note, _)| note).cloned();
         notes.chain(advice.map(|advice| advice.text)).collect()
     }
 
@@ -56,14 +54,6 @@ impl Notes {
         if let Some((time, step)) = each.max().filter(|(time, _)| *time >= SLOW_EVENT) {
             let note = format!("step `{step}` takes {} ms for an event", time.as_millis());
             self.slow = Some((note, instance.now().elapsed));
-        }
-        for topic in counts.misplaced.keys() {
-            let note = format!(
-                "{topic} has keys in other partitions than murmur2 gives for them, so joins and \
-                 counts by key may be wrong. `Topic::repartition` moves them"
-            );
-            instance.warn(&note, &note);
-            self.misplaced = Some(note);
         }
         if let Some(note) = &counts.left_out {
             instance.warn("left out", note);

@@ -16,12 +16,12 @@ use super::pacing::Pacing;
 use crate::Time;
 use crate::error::Result;
 use crate::host::Host;
-use crate::runtime::partition_of;
 use crate::runtime::session::Session;
 use crate::runtime::stores::Stores;
+use crate::runtime::{Until, partition_of};
 use crate::state::{Landmark, Store};
 use crate::task::{Commit, Opening, Progress, Quarantine, Task, TaskId, Worked};
-use crate::time::Now;
+use crate::time::{Now, Published};
 
 /// How long state is followed without being asked for. The group ends a standby some time before it
 /// hands over the task.
@@ -324,20 +324,32 @@ impl Slot {
         now.elapsed > self.needed_at + LINGER
     }
 
-    /// Tells the task where a bounded run ends, and how far the apps are that write its inputs.
+    /// Shares how far the task has read. Tells it how far the other tasks and the apps that write
+    /// its inputs are, and where a bounded run ends.
     fn read_board(&mut self) {
         let Phase::Running(task) = &mut self.phase else {
             return;
         };
-        let (board, partition) = (self.session.instance.board(), self.id.partition);
-        task.end_at(|topic| board.ends.get(&partition_of(topic, partition)).copied());
+        let instance = &self.session.instance;
+        let mut board = instance.board();
+        let partition = self.id.partition;
+        let drains = instance.until == Until::EndOfInput;
+        task.end_at(drains, |topic| {
+            board.ends.get(&partition_of(topic, partition)).copied()
+        });
+        let is_filling = task.fill().is_some();
         for input in &mut task.inputs {
             let logs = board.writers.get(&*input.topic).into_iter().flatten();
-            let reached = logs.map(|(_, log)| log.watermark_at(partition, input.position));
-            if let Some(watermark) = reached.min() {
-                input.writers_reached(watermark);
+            let published = logs.map(|(_, log)| log.published_at(partition, input.position));
+            if let Some(published) = published.reduce(Published::lowest) {
+                input.writers_reached(published);
+            }
+            if input.has_ended() && !is_filling {
+                board.unread.remove(&partition_of(&input.topic, partition));
             }
         }
+        task.note_positions(&mut board.newest);
+        task.follow(&board.newest, board.unread.is_empty(), instance.now());
     }
 
     pub(super) fn report(&self, now: Now) {

@@ -10,13 +10,15 @@ use std::time::Duration;
 use self::deadlines::Deadlines;
 pub use self::definition::{Match, Pattern};
 use self::search::{Attempt, Search};
-use super::reorder::Reorder;
-use super::{LATE, RESULTS};
+use super::RESULTS;
+use super::sort_by_time::take_on_time;
+use super::version_1::OldEvents;
 use crate::error::Result;
 use crate::state::{Cache, Persist};
-use crate::task::{Event, Origin, Pass, Step};
-use crate::topology::{Edge, Node};
-use crate::{Key, LateReason, Stored, Value};
+use crate::task::{Due, Event, HeldEvents, Next, Pass, Sorter, Step};
+use crate::time::OrderKey;
+use crate::topology::{Edge, Node, Ordering};
+use crate::{Key, LateReason, Stored, Time, Value};
 
 pub(crate) const TIMED_OUT: usize = 2;
 
@@ -27,7 +29,8 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, pattern: Pattern<V>) 
         let fits = move |attempts: &Vec<Attempt>, events: &Vec<V>| own.admits(attempts, events);
         let mut step = Finder::<K, V> {
             pattern: Arc::clone(&pattern),
-            waiting: Reorder::open(setup, 0, 2)?,
+            sorter: Sorter::open(setup)?,
+            old_events: OldEvents::open(setup, 0, 2)?,
             searches: Cache::new(setup, 1).checking(fits),
             deadlines: Deadlines::new(pattern.within),
         };
@@ -39,13 +42,14 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, pattern: Pattern<V>) 
     });
     Node {
         definition,
-        ..node.timed()
+        ..node.timed().ordered(Ordering::ByEventTime)
     }
 }
 
 struct Finder<K, V> {
     pattern: Arc<Pattern<V>>,
-    waiting: Reorder<K, V>,
+    sorter: Sorter<K, V>,
+    old_events: OldEvents<K, V>,
     searches: Cache<K, Vec<Attempt>, Vec<V>>,
     deadlines: Deadlines<K>,
 }
@@ -67,9 +71,15 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
             return Ok(());
         };
         let Event {
-            key, value, time, ..
+            key,
+            value,
+            time,
+            order,
+            ..
         } = event;
-        self.search(pass, &key, |search| search.accept(next, value, time))
+        self.search(pass, &key, &order, |search| {
+            search.accept(next, value, time)
+        })
     }
 
     /// Changes the attempts of a key, and emits what ends.
@@ -77,6 +87,7 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
         &mut self,
         pass: &mut Pass<'_>,
         key: &K,
+        cause: &OrderKey,
         change: impl FnOnce(&mut Search<'_, V>),
     ) -> Result<()> {
         self.searches.update(pass.store, key, |entry| {
@@ -92,9 +103,13 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
             search.drop_unused_events();
             let ended = search.matches.iter().chain(&search.timed_out);
             pass.count_copies(ended.flat_map(Match::events).count());
-            let event = |found: Match<V>| Event::computed(key.clone(), (), found.end).with(found);
-            pass.put(RESULTS, search.matches.into_iter().map(event).collect());
-            pass.put(TIMED_OUT, search.timed_out.into_iter().map(event).collect());
+            let keys = pass.order_keys();
+            let event = |(index, found): (u64, Match<V>)| {
+                let time = found.end;
+                Event::computed(key.clone(), found, time, keys.nth(cause, index))
+            };
+            pass.put(RESULTS, (0..).zip(search.matches).map(event).collect());
+            pass.put(TIMED_OUT, (0..).zip(search.timed_out).map(event).collect());
             self.deadlines.follow(key, attempts);
             entry.take_if(|(attempts, _)| attempts.is_empty());
         })
@@ -103,35 +118,36 @@ impl<K: Key, V: Value + Stored> Finder<K, V> {
 
 impl<K: Key, V: Value + Stored> Step for Finder<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let passed = pass.closed(Duration::ZERO);
-        for event in pass.take::<K, V>(0) {
-            if event.time < passed {
-                pass.late(LATE, event, LateReason::PatternPassed)?;
-            } else {
-                // A match has no headers.
-                let origin = Origin::NONE;
-                self.waiting.push(pass, Event { origin, ..event })?;
-            }
-        }
-        // Events and deadlines take turns in the order of their times.
-        let watermark = pass.watermark;
+        let mut events = take_on_time(pass, LateReason::PatternPassed)?;
+        self.old_events.move_to(pass, &mut events)?;
+        self.sorter.admit(pass, events)?;
         loop {
             let timers = &mut self.deadlines.timers;
-            let until = timers
-                .next_due()
-                .map_or(watermark, |due| due.min(watermark));
-            if let Some(event) = self.waiting.pop(pass, until)? {
-                self.look_at(pass, event)?;
-            } else if let Some((end, _, (key, start))) = pass.fire(timers, watermark) {
-                self.search(pass, &key, |search| search.expire(start, end))?;
-            } else {
-                return Ok(());
+            let due = Due::timer(timers.next_due());
+            match self.sorter.next_or_timer(pass, due)? {
+                Some(Next::Event(event)) => {
+                    pass.note_result(event.time);
+                    self.look_at(pass, event)?;
+                }
+                Some(Next::Timer(fired)) => {
+                    let (end, _, (key, start)) = timers.pop(Time::MAX).expect("the timer is due");
+                    pass.note_result(end);
+                    let order = pass.order_keys().of_row(&fired.order, &key);
+                    self.search(pass, &key, &order, |search| search.expire(start, end))?;
+                }
+                None => break,
             }
         }
+        pass.close_until(Duration::ZERO);
+        Ok(())
     }
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
-        let [events, carried] = self.waiting.caches();
+        let [events, carried] = self.old_events.caches();
         vec![events, &mut self.searches, carried]
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 }

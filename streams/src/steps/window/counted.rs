@@ -1,19 +1,16 @@
 //! Windows of a number of events.
 
 use crate::steps::process;
-use crate::topology::{Edge, Node};
-use crate::{Aggregate, Context, Key, Process, Value};
+use crate::topology::{Edge, Node, Ordering};
+use crate::{Aggregate, Context, Key, Process, Stored, Value};
 
-pub(crate) fn by_count<K: Key, V: Value, A: Aggregate<V>>(
+pub(crate) fn by_count<K: Key, V: Value + Stored, A: Aggregate<V>>(
     input: Edge,
     size: u64,
     aggregate: A,
 ) -> Node {
     let node = process::node::<K, V, _>(input, Counted { size, aggregate });
-    Node {
-        is_keyed: true,
-        ..Node::new("window_by_count", node.work, node.inputs)
-    }
+    Node::new("window_by_count", node.work, node.inputs).ordered(Ordering::AtFrontier)
 }
 
 struct Counted<A> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::calendar::Periods;
 use super::{OpenWindows, Results, Windows};
 use crate::error::Result;
-use crate::state::{Cache, Persist, Store};
+use crate::state::{Cache, Persist};
 use crate::task::{Event, Pass, Setup};
 use crate::time::Timers;
 use crate::{Aggregate, Key, LateReason, Stored, Time};
@@ -89,15 +89,17 @@ impl<K: Key, S: Stored> FixedWindows<K, S> {
 impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::State> {
     fn add(
         &mut self,
-        store: &Store,
-        aggregate: &A,
+        pass: &mut Pass<'_>,
         event: Event<K, V>,
         closed: Time,
+        results: &mut Results<K, V, A>,
     ) -> Result<Option<(Event<K, V>, LateReason)>> {
+        let aggregate = &*results.aggregate;
         let Event {
             key,
             value,
             time,
+            order,
             origin,
         } = event;
         let (mut until_end, every_ms) = self.grid.ends_after(time);
@@ -112,12 +114,13 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for FixedWindows<K, A::Sta
                         key: id.1,
                         value,
                         time,
+                        order,
                         origin,
                     },
                     reason,
                 )));
             }
-            self.states.update(store, &id, |entry| {
+            self.states.update(pass.store, &id, |entry| {
                 let (window, state) = entry.get_or_insert_with(|| {
                     let sequence = self.timers.add(id.0, id.1.clone());
                     (

@@ -19,9 +19,10 @@ use self::session::Sessions;
 use super::{LATE, RESULTS, stateless};
 use crate::aggregate::check_stored;
 use crate::error::{Error, Result};
-use crate::state::{Persist, Store};
-use crate::task::{Event, Pass, Setup, Step};
-use crate::topology::{Edge, Node, Rows};
+use crate::state::Persist;
+use crate::task::{Event, HeldEvents, Pass, Setup, Sorter, Step};
+use crate::time::order_at;
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Aggregate, Key, LateReason, Stored, Time, Value};
 
 /// The output with the starts that sessions have lost after an early result.
@@ -34,6 +35,7 @@ pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
     aggregate: A,
     reports_late: bool,
 ) -> Node {
+    let commutes = aggregate.commutes();
     let aggregate = Arc::new(aggregate);
     let build = move |setup: &Setup<'_>| {
         let open: Box<dyn OpenWindows<K, V, A>> = match windows.shape {
@@ -62,26 +64,41 @@ pub(crate) fn node<K: Key, V: Value + Stored, A: Aggregate<V>>(
         };
         Ok(WindowStep {
             windows,
+            sorter: Sorter::open(setup)?,
+            commutes,
             open,
             results,
             reports_late,
             last_early: None,
         })
     };
+    let ordering = if commutes && !windows.can_merge() {
+        Ordering::Ignores
+    } else if windows.has_previews() {
+        Ordering::AtFrontier
+    } else {
+        Ordering::AtWatermark
+    };
     Node {
         definition: windows.describe(),
-        ..Node::step("window", vec![input], build).timed()
+        retimes: true,
+        ..Node::step("window", vec![input], build)
+            .timed()
+            .ordered(ordering)
     }
 }
 
 /// Makes a table by key and start of a window step's results and of what it has withdrawn.
 pub(crate) fn table<K: Key, A: Value>(results: Edge, withdrawn: Edge) -> Node {
     let node = stateless::node("table", vec![results, withdrawn], |pass| {
-        let row = |key, start, value, time| Event::computed((key, start), value, time);
-        let gone = pass.take::<K, Time>(1).into_iter();
-        let gone = gone.map(|event| row(event.key, event.value, None, event.time));
-        let results = pass.take::<K, Windowed<A>>(0).into_iter();
-        let results = results.map(|it| row(it.key, it.value.start, Some(it.value), it.time));
+        let gone = pass
+            .take::<K, Time>(1)
+            .into_iter()
+            .map(|event| Event::computed((event.key, event.value), None, event.time, event.order));
+        let results = pass.take::<K, Windowed<A>>(0).into_iter().map(|event| {
+            let key = (event.key, event.value.start);
+            Event::computed(key, Some(event.value), event.time, event.order)
+        });
         pass.put(RESULTS, gone.chain(results).collect());
         Ok(())
     });
@@ -96,10 +113,10 @@ trait OpenWindows<K, V, A: Aggregate<V>>: Send {
     /// Adds an event to its windows that end after `closed`, and returns it if it is late.
     fn add(
         &mut self,
-        store: &Store,
-        aggregate: &A,
+        pass: &mut Pass<'_>,
         event: Event<K, V>,
         closed: Time,
+        results: &mut Results<K, V, A>,
     ) -> Result<Option<(Event<K, V>, LateReason)>>;
     /// Closes the windows that end at or before `until`.
     fn close(
@@ -136,7 +153,11 @@ impl<K: Key, V, A: Aggregate<V>> Results<K, V, A> {
         is_final: bool,
     ) -> Result<()> {
         check_stored(&*self.aggregate, state)?;
-        let event = Event::computed(key, (), end.plus(-1));
+        let mut event = Event::by_clock(key, (), end.plus(-1));
+        if is_final {
+            let keys = pass.order_keys();
+            event.order = keys.of_row(&order_at(keys.result_at(event.time)), &event.key);
+        }
         if let Some(value) = pass.attempt(&event, || Ok(self.aggregate.finish(state)))? {
             self.events.push(event.with(Windowed {
                 start,
@@ -151,27 +172,48 @@ impl<K: Key, V, A: Aggregate<V>> Results<K, V, A> {
 
 struct WindowStep<K, V, A: Aggregate<V>> {
     windows: Windows,
+    sorter: Sorter<K, V>,
+    commutes: bool,
     open: Box<dyn OpenWindows<K, V, A>>,
     results: Results<K, V, A>,
     reports_late: bool,
     last_early: Option<Duration>,
 }
 
+impl<K: Key, V: Value + Stored, A: Aggregate<V>> WindowStep<K, V, A> {
+    #[inline]
+    fn add(&mut self, pass: &mut Pass<'_>, event: Event<K, V>) -> Result<()> {
+        pass.begin(event.origin);
+        let closed = pass.closed_to(&event, self.windows.open_for())?;
+        let late = self.open.add(pass, event, closed, &mut self.results)?;
+        if let Some((event, reason)) = late
+            && self.reports_late
+        {
+            pass.late(LATE, event, reason, closed)?;
+        }
+        Ok(())
+    }
+}
+
 impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let closed = pass.closed(self.windows.open_for());
+        let mut waiting = Vec::new();
         for event in pass.take::<K, V>(0) {
-            pass.begin(event.origin);
-            let late = self
-                .open
-                .add(pass.store, &self.results.aggregate, event, closed)?;
-            if let Some((event, reason)) = late
-                && self.reports_late
-            {
-                pass.late(LATE, event, reason)?;
+            // With an aggregate that commutes, only an event behind its own watermark depends on
+            // the order, and only in sessions: it may or may not find an open one to join.
+            let is_on_time = || event.time >= pass.own_watermark(&event) - self.windows.open_for();
+            if self.commutes && (!self.windows.can_merge() || is_on_time()) {
+                self.add(pass, event)?;
+            } else {
+                waiting.push(event);
             }
         }
-        let until = pass.hold_back(self.windows.open_for());
+        self.sorter.admit(pass, waiting)?;
+        while let Some(event) = self.sorter.next(pass)? {
+            self.add(pass, event)?;
+        }
+        let watermark = pass.watermark();
+        let until = pass.close_until(self.windows.open_for());
         self.open.close(pass, until, &mut self.results)?;
         let last_early = self.last_early.get_or_insert(pass.now.elapsed);
         if self
@@ -184,7 +226,7 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
                 *last_early = pass.now.elapsed;
             }
         } else if !self.windows.lateness.is_zero() {
-            let due = pass.watermark.held_back(self.windows.grace);
+            let due = watermark.held_back(self.windows.grace);
             self.open.preview(pass, due, &mut self.results)?;
         }
         pass.put(WITHDRAWN, self.open.take_withdrawn());
@@ -194,6 +236,10 @@ impl<K: Key, V: Value + Stored, A: Aggregate<V>> Step for WindowStep<K, V, A> {
 
     fn caches(&mut self) -> Vec<&mut dyn Persist> {
         vec![self.open.cache()]
+    }
+
+    fn sorter(&mut self) -> Option<&mut dyn HeldEvents> {
+        Some(&mut self.sorter)
     }
 
     fn fan_out(&self) -> usize {

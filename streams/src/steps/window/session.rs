@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{OpenWindows, Results, Windows};
 use crate::error::Result;
-use crate::state::{Cache, Persist, Store};
-use crate::task::{Event, Pass, Setup};
+use crate::state::{Cache, Persist};
+use crate::task::{Event, Origin, Pass, Setup};
 use crate::time::Timers;
 use crate::{Aggregate, Key, LateReason, Stored, Time};
 
@@ -53,16 +53,47 @@ impl<K: Key, S: Stored> Sessions<K, S> {
         })?;
         Ok(open)
     }
+
+    /// Closes the sessions of a key that end at or before `until`. Their timers wait for the
+    /// watermark of all partitions, but an event must not join a session that is closed to it.
+    fn close_key<V, A: Aggregate<V, State = S>>(
+        &mut self,
+        pass: &mut Pass<'_>,
+        key: &K,
+        until: Time,
+        results: &mut Results<K, V, A>,
+    ) -> Result<()> {
+        let entry = self.states.get(pass.store, key)?;
+        let count = entry.map_or(0, |(spans, _)| spans.partition_point(|it| it.end <= until));
+        if count == 0 {
+            return Ok(());
+        }
+        pass.begin(Origin::NONE);
+        self.states.update(pass.store, key, |entry| {
+            let (spans, states) = entry.get_or_insert_default();
+            for (span, state) in spans.drain(..count).zip(states.drain(..count)) {
+                results.push(pass, key.clone(), span.start..span.end, &state, true)?;
+            }
+            entry.take_if(|(spans, _)| spans.is_empty());
+            Ok(())
+        })?
+    }
 }
 
 impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> {
     fn add(
         &mut self,
-        store: &Store,
-        aggregate: &A,
+        pass: &mut Pass<'_>,
         event: Event<K, V>,
         closed: Time,
+        results: &mut Results<K, V, A>,
     ) -> Result<Option<(Event<K, V>, LateReason)>> {
+        if event.time < closed {
+            self.close_key(pass, &event.key, closed, results)?;
+            pass.begin(event.origin);
+        }
+        let store = pass.store;
+        let aggregate = &*results.aggregate;
         let (start, end) = (event.time, event.time.plus(self.gap_ms));
         let overlaps = |span: &Span| span.start < end && start < span.end;
         if end <= closed {
@@ -89,7 +120,7 @@ impl<K: Key, V, A: Aggregate<V>> OpenWindows<K, V, A> for Sessions<K, A::State> 
             }
             aggregate.add(&mut states[place], &event.value, event.time);
             let mut withdraw = |start| {
-                let gone = || Event::computed(event.key.clone(), start, event.time);
+                let gone = || Event::by_clock(event.key.clone(), start, event.time);
                 self.withdrawn.extend(self.has_previews.then(gone));
             };
             if start < spans[place].start {

@@ -9,7 +9,7 @@ use crate::runtime::Until;
 use crate::task::Input;
 use crate::time::{Now, TopicTime};
 
-/// How often leaders are asked for their ends where a step depends on the watermark, where only
+/// How often leaders are asked for their ends where a step depends on time or order, where only
 /// other apps do, and otherwise.
 const TIME_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 const PUBLISHED_PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,10 +22,12 @@ impl Slot {
         let instance = &self.session.instance;
         // In a bounded run the clock must not move time.
         let stage = &self.session.plan().stages[self.id.stage];
-        let moves_time = instance.until == Until::Stopped && stage.carries_time();
-        let interval = match stage.time_matters() {
-            true => TIME_PROBE_INTERVAL,
-            false => PUBLISHED_PROBE_INTERVAL,
+        let moves_time =
+            instance.until == Until::Stopped && (stage.carries_time() || stage.order_matters());
+        let interval = if stage.time_matters() || stage.order_matters() {
+            TIME_PROBE_INTERVAL
+        } else {
+            PUBLISHED_PROBE_INTERVAL
         };
         if let Some(answer) = self.probe.as_mut().and_then(Lookup::answer) {
             self.probe = None;

@@ -36,7 +36,7 @@ fn key(is_beside_zero: bool) -> u32 {
 fn end_first_stage(driver: &TestDriver) {
     driver.run(|simulation| {
         simulation.settle()?;
-        simulation.end_complete_inputs();
+        simulation.end_complete_inputs(true);
         simulation.commit(Announce::Nothing)
     });
 }
@@ -59,7 +59,7 @@ fn a_task_that_opens_again_in_its_run_knows_which_senders_have_finished() {
     driver.run(|simulation| {
         let mut empty = simulation.tasks.iter_mut().filter(|it| it.id.stage == 0);
         let empty = empty.find(|it| simulation.topics.end(&"in".into(), it.id.partition) == 0);
-        empty.unwrap().task.end_at(|_| Some(0));
+        empty.unwrap().task.end_at(true, |_| Some(0));
         simulation.settle()?;
         let mut later = simulation.tasks.iter_mut().filter(|it| it.id.stage == 1);
         later.try_for_each(|it| it.reopen(&simulation.plan, simulation.now))
@@ -81,7 +81,7 @@ fn a_task_that_opens_again_in_its_run_releases_no_change_behind_its_watermark() 
     driver.input(&busy).send(1, 0, at("10:05"));
     driver.run(|simulation| {
         let first = &mut simulation.tasks[0].task;
-        first.end_at(|topic| (**topic == *"empty").then_some(0));
+        first.end_at(true, |topic| (**topic == *"empty").then_some(0));
         simulation.settle()?;
         simulation.now.wall = simulation.now.wall + 2 * minute;
         simulation.crash()
@@ -100,7 +100,6 @@ fn the_marks_of_a_run_that_was_killed_make_nothing_late_in_the_next() {
     end_first_stage(&driver);
     let plan = next.run(|simulation| {
         simulation.tasks.clear();
-        Arc::get_mut(&mut simulation.plan).unwrap().run += 1;
         Ok(Arc::clone(&simulation.plan))
     });
     driver.run(|simulation| {

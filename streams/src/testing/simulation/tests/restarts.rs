@@ -99,7 +99,7 @@ fn repeating_timers_do_not_keep_a_bounded_run_from_its_end() {
     }
     driver.run(|simulation| {
         for _ in 0..20 {
-            simulation.end_complete_inputs();
+            simulation.end_complete_inputs(true);
             (0..10).try_for_each(|_| pass(simulation))?;
             simulation.now.wall = simulation.now.wall + Duration::from_secs(1);
             simulation.seal(Announce::Changes)?;
@@ -409,7 +409,7 @@ fn a_timer_by_the_clock_that_is_due_as_the_input_ends_is_not_late() {
     driver.input(&input).watermark(at("10:05"));
     driver.run(|simulation| {
         simulation.now.wall = simulation.now.wall + HOUR;
-        simulation.end_complete_inputs();
+        simulation.end_complete_inputs(true);
         pass(simulation)
     });
     assert_eq!(driver.output(&out).take_timed(), [(0, 0, at("10:05"))]);

@@ -200,7 +200,7 @@ impl Disturber {
         // A task that opens after its end begins another run, in which timers by the clock fire.
         self.crashes = !ends || self.chance.random();
         for turn in 0..20_000 {
-            let is_unfinished = ends && simulation.end_complete_inputs();
+            let is_unfinished = ends && simulation.end_complete_inputs(true);
             if !self.turn(simulation, true)? && !is_unfinished {
                 return Ok(());
             }

@@ -1,0 +1,179 @@
+//! Makes the order keys of an operator's results from those of their causes.
+//!
+//! No path that an operator makes for a position is the start of another, so a later operator can
+//! extend the paths without changing their order.
+
+use highwater_streams_plan::order::{OrderKey, Position};
+
+use super::Time;
+use crate::Key;
+use crate::topic::key_bytes;
+
+/// The position of events that wait in no sorter, because the wall clock has decided about them.
+pub(crate) const AT_ONCE: Position = Position {
+    by_clock: true,
+    ..Position::MIN
+};
+
+/// A smaller index takes one byte of a path. A larger one follows this byte in eight.
+const LARGE_INDEX: u8 = 0xFE;
+/// Follows all indexes. The results of an overdue timer come after those of the event that set it.
+const OVERDUE: u8 = 0xFF;
+
+/// The order key with an empty path.
+#[inline]
+pub(crate) fn order_at(position: Position) -> OrderKey {
+    OrderKey {
+        position,
+        path: Box::default(),
+    }
+}
+
+/// Makes order keys for one operator.
+#[derive(Clone, Copy)]
+pub(crate) struct OrderKeys {
+    /// The operator's number, which orders the timers and results of one stream time.
+    pub(crate) operator: u64,
+    /// Whether a later operator depends on the order. Otherwise no path is built.
+    pub(crate) is_needed: bool,
+}
+
+impl OrderKeys {
+    /// The position of the operator's timers at a stream time.
+    pub(crate) fn timer_at(self, stream_time: Time) -> Position {
+        Position {
+            offset: self.operator,
+            ..Position::start_of(stream_time.as_millis(), Position::TIMER)
+        }
+    }
+
+    /// The position of the results that waited for the watermark to pass a time.
+    pub(crate) fn result_at(self, stream_time: Time) -> Position {
+        Position {
+            offset: self.operator,
+            ..Position::start_of(stream_time.as_millis(), Position::RESULT)
+        }
+    }
+
+    /// The key of one of several results of a cause.
+    #[inline]
+    pub(crate) fn nth(self, cause: &OrderKey, index: u64) -> OrderKey {
+        self.extend(cause, |path| match u8::try_from(index) {
+            Ok(small) if small < LARGE_INDEX => path.push(small),
+            _ => {
+                path.push(LARGE_INDEX);
+                path.extend(index.to_be_bytes());
+            }
+        })
+    }
+
+    /// The key of the result for one row, where a cause has results for several.
+    pub(crate) fn of_row(self, cause: &OrderKey, row: &impl Key) -> OrderKey {
+        self.extend(cause, |path| {
+            push_row(path, key_bytes(row, &mut Vec::new()));
+        })
+    }
+
+    /// The key of a timer that is not after the event which has set it.
+    pub(crate) fn overdue(self, cause: &OrderKey, due: Time) -> OrderKey {
+        self.extend(cause, |path| {
+            path.push(OVERDUE);
+            push_time(path, due.as_millis());
+        })
+    }
+
+    /// Puts an input's number before the path, where several inputs become one stream.
+    #[inline]
+    pub(crate) fn of_input(self, order: &mut OrderKey, input: u8) {
+        if self.has_paths(order) {
+            order.path = [&[input], &order.path[..]].concat().into();
+        }
+    }
+
+    /// Gives an event another stream time. Its former key orders the events of that time.
+    pub(crate) fn retimed(self, former: &OrderKey, stream_time: Time) -> OrderKey {
+        let position = former.position;
+        let mut path = Vec::with_capacity(23 + former.path.len());
+        push_time(&mut path, position.time_ms);
+        path.extend(position.input.to_be_bytes());
+        path.extend(position.partition.to_be_bytes());
+        path.extend(position.offset.to_be_bytes());
+        path.push(u8::from(position.by_clock));
+        path.extend(&former.path);
+        OrderKey {
+            position: self.result_at(stream_time),
+            path: path.into(),
+        }
+    }
+
+    /// Events that the clock has decided keep the order of their arrival, which a path would undo.
+    #[inline]
+    fn has_paths(self, order: &OrderKey) -> bool {
+        self.is_needed && !order.position.by_clock
+    }
+
+    #[inline]
+    fn extend(self, cause: &OrderKey, push: impl FnOnce(&mut Vec<u8>)) -> OrderKey {
+        let mut order = order_at(cause.position);
+        if self.has_paths(cause) {
+            let mut path = Vec::with_capacity(cause.path.len() + 1);
+            path.extend(&cause.path);
+            push(&mut path);
+            order.path = path.into();
+        }
+        order
+    }
+}
+
+/// Flipping the sign bit makes the bytes compare as the numbers do.
+fn push_time(path: &mut Vec<u8>, millis: i64) {
+    path.extend((millis ^ i64::MIN).to_be_bytes());
+}
+
+/// Rows compare by the bytes of their keys, with the null key first. Two zeros end a key, so a zero
+/// inside it is followed by a one.
+fn push_row(path: &mut Vec<u8>, key: Option<&[u8]>) {
+    path.push(u8::from(key.is_some()));
+    for byte in key.unwrap_or_default() {
+        path.push(*byte);
+        if *byte == 0 {
+            path.push(1);
+        }
+    }
+    path.extend([0, 0]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KEYS: OrderKeys = OrderKeys {
+        operator: 3,
+        is_needed: true,
+    };
+
+    /// Also with the longest and the shortest extension that a later operator can make.
+    fn assert_ascending(orders: &[OrderKey]) {
+        for pair in orders.windows(2) {
+            assert!(KEYS.overdue(&pair[0], Time::MAX) < KEYS.nth(&pair[1], 0));
+        }
+    }
+
+    #[test]
+    fn paths_keep_their_order_when_they_are_extended() {
+        let cause = order_at(KEYS.timer_at(Time::from_millis(5)));
+        let mut results = Vec::from([0, 1, 253, 254, 255, 70_000].map(|it| KEYS.nth(&cause, it)));
+        results.extend([-1, 0].map(|due| KEYS.overdue(&cause, Time::from_millis(due))));
+        assert_ascending(&results);
+
+        let rows = [
+            None,
+            Some(""),
+            Some("\0"),
+            Some("\0\0"),
+            Some("a"),
+            Some("ab"),
+        ];
+        assert_ascending(&rows.map(|row| KEYS.of_row(&cause, &row.map(String::from))));
+    }
+}
