@@ -46,7 +46,7 @@ pub(crate) type Caller<K, V, W> =
     Arc<dyn Fn(K, V) -> BoxFuture<'static, Result<W, String>> + Send + Sync>;
 
 impl Calls {
-    /// Each copy of the app has at most `limit` calls of the step running.
+    /// Each instance of the app has at most `limit` calls of the operator running.
     pub fn at_most(limit: usize) -> Self {
         Self {
             limit,

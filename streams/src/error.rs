@@ -66,10 +66,10 @@ pub enum Error {
         cause: String,
     },
 
-    /// A step failed in a way that skipping a record does not repair, as on a window's result.
+    /// An operator failed in a way that skipping a record does not repair, as on a window's result.
     #[error("step `{step}` failed: {cause}. Correct the program and start it again")]
     Step {
-        /// The step's name.
+        /// The operator's name.
         step: String,
         /// What failed.
         cause: String,
@@ -139,7 +139,7 @@ pub enum Error {
         folder: PathBuf,
         /// What failed, and what to do.
         problem: String,
-        /// Whether its content is damaged. The app then rebuilds it once from the state log.
+        /// Whether its content is damaged. The app then rebuilds it once from the changelog.
         is_damaged: bool,
     },
 }

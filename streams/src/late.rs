@@ -4,14 +4,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::Time;
 
-/// An event that a step left out because its answer had been given.
+/// An event that an operator left out because its answer had been given.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Late<V> {
     /// The event's value.
     pub value: V,
     /// What it was too late for.
     pub reason: LateReason,
-    /// The step's watermark when the event arrived.
+    /// The event's own watermark: the newest time of its partition so far, less the disorder. For a
+    /// straggler it is the time up to which the operator had closed its results.
     pub watermark: Time,
 }
 
@@ -19,13 +20,13 @@ pub struct Late<V> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum LateReason {
-    /// All its windows had closed, or `sort_by_time` had passed on later events.
+    /// All its windows had closed, or it reached `sort_by_time` behind its own watermark.
     WindowClosed,
     /// Some of its sliding windows had closed. It counts in the others.
     SomeWindowsClosed,
-    /// It is older than a join's watermark less the grace period.
+    /// It is older than its own watermark less the grace period of a join.
     JoinClosed,
-    /// A pattern had been matched up to a later time.
+    /// It reached a pattern behind its own watermark.
     PatternPassed,
     /// It is older than the history of a versioned table.
     HistoryExpired,

@@ -1,8 +1,22 @@
 //! Stream processing on Highwater: count, join and watch for patterns, exactly once.
 //!
 //! A [`Topic`] says how records are read and written. An [`App`] is one program under one name; its
-//! running copies share the work. A [`Stream`] is events, and a [`Table`] is the newest value of
+//! running instances share the work. A [`Stream`] is events, and a [`Table`] is the newest value of
 //! each key.
+//!
+//! Given the same records in the same partitions, an app gives the same results: live, in a
+//! backlog, after a crash, and with any number of instances. Operators take events as if one thread
+//! read all partitions as one log, merged by time. There are three exceptions:
+//!
+//! - The wall clock decides for [`Topic::processing_time`], [`Context::wake_at_clock`],
+//!   [`Table::at_most_every`], provisional results of windows, [`App::table_everywhere`], changes
+//!   of a [`Topic::load_first`] table, and records that are stamped in the future.
+//! - A record that is written more than a second, or its topic's [`Topic::max_delay`], after one
+//!   that it precedes may be handled out of order.
+//! - A watermark that follows the clock or [`Topic::idle_after`] can make a delayed record late.
+//!
+//! [`Summary::stragglers`] counts the last two. [`Stream::in_arrival_order`] gives up the promise
+//! for one operator, in return for quicker results.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/word_count.rs")]

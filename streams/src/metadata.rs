@@ -69,7 +69,7 @@ impl Metadata {
 }
 
 impl Place {
-    /// As it is in the header of a moved record.
+    /// As it is in the header of a repartitioned record.
     pub(crate) fn text(&self) -> String {
         format!("{}/{}/{}", self.topic, self.partition, self.offset)
     }
@@ -91,7 +91,7 @@ pub(crate) struct Carried {
     pub(crate) headers: Vec<Header>,
 }
 
-/// A [`Carried`] in the state of a step that holds its event.
+/// A [`Carried`] in the state of an operator that holds its event.
 pub(crate) type StoredCarried = (Option<Place>, Vec<(String, Option<Vec<u8>>)>);
 
 impl Carried {

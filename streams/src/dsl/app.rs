@@ -27,7 +27,7 @@ pub enum OnUnreadable {
     Stop,
 }
 
-/// A stream processing program. All running copies with the same name share its work.
+/// A stream processing program. All running instances with the same name share its work.
 #[must_use]
 pub struct App {
     settings: Settings,
@@ -62,13 +62,14 @@ impl App {
     ///
     /// In memory in addition are the keys and times of open windows, timers, buffered events and
     /// entries that expire, the keys of the left rows of `join_on`, and changes on their way to the
-    /// brokers and the disk.
+    /// brokers and the disk. An operator that depends on order also keeps about 16 MiB of the
+    /// events that wait for their turn, for each input of each task.
     pub fn cache_bytes(mut self, bytes: usize) -> Self {
         self.settings.cache_bytes = bytes;
         self
     }
 
-    /// How many other copies follow the state of each task, so that they can take over without
+    /// How many other instances follow the state of each task, so that they can take over without
     /// restoring it. None unless set.
     pub fn standbys(mut self, standbys: u32) -> Self {
         self.settings.standbys = standbys;
@@ -81,14 +82,14 @@ impl App {
         self
     }
 
-    /// How long a copy may be silent before others take its tasks. 10 s unless set.
+    /// How long an instance may be silent before others take its tasks. 10 s unless set.
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.settings.session_timeout = timeout;
         self
     }
 
-    /// Lets this copy keep its tasks if it restarts within the session timeout. Each copy needs
-    /// its own id.
+    /// Lets this instance keep its tasks if it restarts within the session timeout. Each instance
+    /// needs its own id.
     pub fn instance_id(mut self, id: &str) -> Self {
         self.settings.instance_id = Some(id.to_owned());
         self
@@ -122,16 +123,16 @@ impl App {
         self
     }
 
-    /// How long one call of a function may take. A longer one ends this copy with an error that
-    /// names the step, and other copies take its tasks. One minute unless set. For calls that wait
-    /// for something, use [`Stream::map_async`].
+    /// How long one call of a function may take. A longer one ends this instance with an error that
+    /// names the operator, and other instances take its tasks. One minute unless set. For calls
+    /// that wait for something, use [`Stream::map_async`].
     pub fn max_call_time(mut self, time: Duration) -> Self {
         self.settings.max_call_time = time;
         self
     }
 
-    /// How all that the app writes is compressed: results, moved events and state. Not at all
-    /// unless set.
+    /// How all that the app writes is compressed: results, repartitioned events and state. Not at
+    /// all unless set.
     pub fn compression(mut self, compression: Compression) -> Self {
         self.settings.compression = compression;
         self
@@ -144,13 +145,13 @@ impl App {
         self
     }
 
-    /// Lets [`App::run`] and [`App::run_to_end`] connect with TLS.
+    /// Lets [`App::run`], [`App::catch_up`] and [`App::run_to_end`] connect with TLS.
     pub fn tls(mut self, tls: Tls) -> Self {
         self.settings.tls = Some(AssertUnwindSafe(tls));
         self
     }
 
-    /// Lets [`App::run`] and [`App::run_to_end`] log in.
+    /// Lets [`App::run`], [`App::catch_up`] and [`App::run_to_end`] log in.
     pub fn credentials(mut self, credentials: Credentials) -> Self {
         self.settings.credentials = Some(AssertUnwindSafe(credentials));
         self
@@ -158,9 +159,9 @@ impl App {
 
     /// Reads each record of a topic as an event.
     ///
-    /// Steps that work by key expect each record in the partition that murmur2 gives for its key,
-    /// as with Highwater's and Kafka's Java producer. The app warns of records that are elsewhere.
-    /// See [`Topic::repartition`].
+    /// Operators that work by key expect each record in the partition that murmur2 gives for its
+    /// key, as with Highwater's and Kafka's Java producer. The app warns of records that are
+    /// elsewhere. See [`Topic::repartition`].
     ///
     /// A record whose value is null goes to the dead topic, unless the topic has
     /// [`Topic::skip_nulls`].
@@ -178,7 +179,7 @@ impl App {
         Table::new(self.read(topic, source::table(topic)))
     }
 
-    /// Keeps a whole topic in the memory of each copy, for [`Stream::with_everywhere`].
+    /// Keeps a whole topic in the memory of each instance, for [`Stream::with_everywhere`].
     pub fn table_everywhere<K: Key, V: Value>(&self, topic: &Topic<K, V>) -> Everywhere<K, V> {
         Everywhere::new(&self.graph, topic)
     }
@@ -208,7 +209,7 @@ impl App {
         Stream::new(&self.graph, index)
     }
 
-    /// Runs a copy of the app until Ctrl-C or SIGTERM. `brokers` is one or more addresses with
+    /// Runs an instance of the app until Ctrl-C or SIGTERM. `brokers` is one or more addresses with
     /// commas between them.
     pub async fn run(self, brokers: &str) -> Result<(), Error> {
         let client = self.settings.connect(brokers).await?;
@@ -216,7 +217,7 @@ impl App {
     }
 
     /// Checks the app against its topics and its stored state, creates the topics that it needs,
-    /// and starts a copy in the background.
+    /// and starts an instance in the background.
     pub async fn start(self, client: &Client) -> Result<Running, Error> {
         runtime::start(client, self.take_graph(), self.settings, Until::Stopped).await
     }

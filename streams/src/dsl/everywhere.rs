@@ -1,4 +1,4 @@
-//! Small tables that each copy holds whole.
+//! Small tables that each instance holds whole.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
@@ -8,11 +8,11 @@ use crate::state::HashMap;
 use crate::topology::{ApplyRecord, ClearRows, WholeTopic};
 use crate::{Key, Topic, Value};
 
-/// Reference data that each copy of an app holds whole in memory.
+/// Reference data that each instance of an app holds whole in memory.
 ///
-/// A copy reads the topic from its start to its end before it processes any event, and then follows
-/// it. Changes apply when they arrive, whatever their time. Since every copy reads every record,
-/// unreadable ones are logged instead of being sent to the dead topic.
+/// An instance reads the topic from its start to its end before it processes any event, and then
+/// follows it. Changes apply when they arrive, whatever their time. Since every instance reads
+/// every record, unreadable ones are logged instead of being sent to the dead topic.
 #[derive(Clone)]
 pub struct Everywhere<K, V> {
     pub(super) graph: SharedGraph,

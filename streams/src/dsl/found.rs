@@ -24,17 +24,18 @@ impl<K: Key, V: Value> Found<K, V> {
         self.0.output(TIMED_OUT)
     }
 
-    /// The events behind the watermark. If no step uses them, they go to the topic `<app>-late`.
+    /// The events behind their own watermark. If no operator uses them, they go to the topic
+    /// `<app>-late`.
     pub fn late(&self) -> Stream<K, Late<V>> {
         self.0.output(LATE)
     }
 
-    /// Names the step. See [`Stream::named`].
+    /// Names the operator. See [`Stream::named`].
     pub fn named(self, name: &str) -> Self {
         Self(self.0.named(name))
     }
 
-    /// Lets a step that an upgrade adds begin with history. See [`Stream::from_history`].
+    /// Lets an operator that an upgrade adds begin with history. See [`Stream::from_history`].
     pub fn from_history(self) -> Self {
         Self(self.0.from_history())
     }

@@ -9,7 +9,9 @@ use crate::{Key, Late, Value};
 ///
 /// A pair comes out once, as soon as both events have arrived, with the later of their times. An
 /// event without a partner comes out when none can arrive any more, with the end of its span as its
-/// time. Late events that no step uses go to the topic `<app>-late`.
+/// time. If a later operator depends on order or time, the join takes its events in order, so a
+/// pair waits a second or two beside a quiet partition. Late events that no operator uses go to the
+/// topic `<app>-late`.
 ///
 /// ```no_run
 #[doc = include_str!("../../examples/checkout.rs")]
@@ -69,7 +71,7 @@ impl<K: Key, L: Value, R: Value> Join<K, L, R> {
         Self(self.0.named(name))
     }
 
-    /// Lets a step that an upgrade adds begin with history. See [`Stream::from_history`].
+    /// Lets an operator that an upgrade adds begin with history. See [`Stream::from_history`].
     pub fn from_history(self) -> Self {
         Self(self.0.from_history())
     }

@@ -1,4 +1,4 @@
-//! The steps of a stream that work by key.
+//! The operators of a stream that work by key.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::topic::pattern::is_pattern;
 use crate::topology::{Node, Rows};
 use crate::{Aggregate, Calls, Failed, Key, Pattern, Process, Stored, Value, Windows, Within};
 
-/// Steps that may have to repartition or store the values.
+/// Operators that may have to repartition or store the values.
 impl<K: Key, V: Value + Stored> Stream<K, V> {
     /// The events of both streams.
     pub fn merge(&self, other: &Self) -> Self {
@@ -29,7 +29,8 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
         Table::new(self.add(latest::node::<K, V, W>(input, by_time, row)))
     }
 
-    /// The values of each key, combined by a function. See [`reduce`].
+    /// The values of each key, combined by a function in the order of their logs, merged by time.
+    /// See [`reduce`].
     pub fn reduce(&self, combine: impl Fn(V, V) -> V + Send + Sync + 'static) -> Table<K, V> {
         self.aggregate(reduce(combine)).named("reduce")
     }
@@ -97,7 +98,8 @@ impl<K: Key, V: Value + Stored> Stream<K, V> {
         self.aggregate(crate::aggregate::count()).named("count")
     }
 
-    /// An aggregate of all values of each key.
+    /// An aggregate of all values of each key. Unless it [commutes](Aggregate::commutes), it takes
+    /// them in order, and so waits a second or two beside a quiet partition.
     pub fn aggregate<A: Aggregate<V>>(&self, aggregate: A) -> Table<K, A::Output> {
         let input = self.movable(false);
         let commutes = aggregate.commutes();

@@ -12,7 +12,7 @@ use crate::topic::pattern::is_pattern;
 use crate::topology::{Edge, Node, Ordering, Port};
 use crate::{Key, Metadata, Stored, Time, Topic, Value};
 
-/// Events, each with a key, a value and a time. Any number of steps may use one stream.
+/// Events, each with a key, a value and a time. Any number of operators may use one stream.
 ///
 /// Functions run on worker threads. They may run again for the same event after a failure, so what
 /// they do outside of the app happens at least once.
@@ -47,9 +47,8 @@ impl<K: Key, V: Value> Stream<K, V> {
     }
 
     /// Replaces each value. On an error the event ends here, and its record goes to the dead topic.
-    /// What other steps made of that record stays. For an event without a record, such as the
-    /// result of a window, an error ends the app. See
-    /// [`OnUnreadable`](crate::OnUnreadable).
+    /// What other operators made of that record stays. For an event without a record, such as the
+    /// result of a window, an error ends the app. See [`OnUnreadable`](crate::OnUnreadable).
     pub fn try_map<W: Value, E: Display>(
         &self,
         map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static,
@@ -70,9 +69,9 @@ impl<K: Key, V: Value> Stream<K, V> {
     /// Replaces each value, with a function that sees the topic, partition and offset of the
     /// event's record, and can read and change its headers.
     ///
-    /// An event keeps these through all steps that make it of one record. A pair of a join has
-    /// those of one of its two events. Results of windows and patterns and changes of tables
-    /// have none.
+    /// An event keeps these through all operators that make it of one record. A pair of a join has
+    /// those of one of its two events. Results of windows and patterns and changes of tables have
+    /// none.
     pub fn map_with_metadata<W: Value>(
         &self,
         map: impl Fn(&K, V, &mut Metadata) -> W + Send + Sync + 'static,
@@ -116,7 +115,7 @@ impl<K: Key, V: Value> Stream<K, V> {
         std::array::from_fn(|output| step.output(output))
     }
 
-    /// Gives each event a new key. Events are repartitioned only if a later step works by key,
+    /// Gives each event a new key. Events are repartitioned only if a later operator works by key,
     /// which adds one commit interval to their delay.
     pub fn key_by<J: Key>(&self, key: impl Fn(&V) -> J + Send + Sync + 'static) -> Stream<J, V> {
         self.rekey(move |_, value| key(value))
@@ -137,8 +136,8 @@ impl<K: Key, V: Value> Stream<K, V> {
         })
     }
 
-    /// Combines each event with the row that `key` selects in a table that each copy holds whole.
-    /// Nothing is repartitioned. A result of `None` drops the event.
+    /// Combines each event with the row that `key` selects in a table that each instance holds
+    /// whole. Nothing is repartitioned. A result of `None` drops the event.
     pub fn with_everywhere<J: Key, R: Value, W: Value>(
         &self,
         table: &Everywhere<J, R>,
@@ -157,19 +156,20 @@ impl<K: Key, V: Value> Stream<K, V> {
         })
     }
 
-    /// Names the step that made this stream. A step is called by its kind unless named, and steps
-    /// with state need different names. A step with a new name begins with empty state.
+    /// Names the operator that made this stream. An operator is called by its kind unless named,
+    /// and operators with state need different names. An operator with a new name begins with empty
+    /// state.
     pub fn named(&self, name: &str) -> Self {
         name.clone_into(&mut self.graph.lock().nodes[self.subject].name);
         self.clone()
     }
 
-    /// Lets the step that made this stream read what an earlier program stored as another type:
+    /// Lets the operator that made this stream read what an earlier program stored as another type:
     /// its state, or the values that it receives.
     ///
     /// Entries are converted when they are used, so the call must stay in the program. It converts
-    /// exactly `Old`: each other type that the step has stored needs a call of its own, also one
-    /// that only lacks an optional field of `Old`.
+    /// exactly `Old`: each other type that the operator has stored needs a call of its own, also
+    /// one that only lacks an optional field of `Old`.
     pub fn state_from<Old: Stored, New: Stored>(
         &self,
         convert: impl Fn(Old) -> New + Send + Sync + 'static,
@@ -191,12 +191,12 @@ impl<K: Key, V: Value> Stream<K, V> {
         self.clone()
     }
 
-    /// If an upgrade adds the step that made this stream, that step first gets the events that the
-    /// app has read already and that its inputs still have. So do the new steps with state before
-    /// it. The other steps do not see them again, and wait meanwhile.
+    /// If an upgrade adds the operator that made this stream, that operator first gets the events
+    /// that the app has read already and that its inputs still have. So do the new operators with
+    /// state before it. The other operators do not see them again, and wait meanwhile.
     ///
-    /// The step must work by key, and no older step with state may be before it. It gets a moved
-    /// topic of its own.
+    /// The operator must work by key, and no older operator with state may be before it. It gets a
+    /// repartition topic of its own.
     pub fn from_history(&self) -> Self {
         let mut graph = self.graph.lock();
         let node = &mut graph.nodes[self.subject];
@@ -211,7 +211,7 @@ impl<K: Key, V: Value> Stream<K, V> {
     }
 
     /// Lets the operator that made this stream take its input as it arrives. Beside a quiet
-    /// partition it then answers a second or two sooner, but its results can differ from run to run.
+    /// partition it then answers a second or two sooner, but its results can vary from run to run.
     pub fn in_arrival_order(&self) -> Self {
         let mut graph = self.graph.lock();
         let node = &mut graph.nodes[self.subject];
@@ -235,7 +235,8 @@ impl<K: Key, V: Value> Stream<K, V> {
     }
 
     /// Writes each event to the topic that `choose` names, as [`Stream::to`] does. `topics` has a
-    /// name such as `orders-*`, which those names must match. A step writes at most 1,000 topics.
+    /// name such as `orders-*`, which those names must match. An operator writes at most 1,000
+    /// topics.
     pub fn to_each(
         &self,
         topics: &Topic<K, V>,
@@ -324,7 +325,7 @@ impl<K: Key, V: Value> Stream<K, V> {
         self.stateless(kind, move |pass| stateless::each(pass, &call, Event::with))
     }
 
-    /// Maps the results of a step in a way that the program sees as part of that step.
+    /// Maps the results of an operator in a way that the program sees as part of that operator.
     pub(super) fn finish<W: Value>(
         &self,
         kind: &str,

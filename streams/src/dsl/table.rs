@@ -20,7 +20,7 @@ pub struct Table<K, V> {
     pub(super) updates: Stream<K, Option<V>>,
     /// All changes of a versioned table, and how long they are kept.
     pub(super) versions: Option<(Stream<K, Option<V>>, Duration)>,
-    /// Further nodes of the step that made it, each with the end of its name.
+    /// Further nodes of the operator that made it, each with the end of its name.
     parts: Vec<(usize, &'static str)>,
 }
 
@@ -82,7 +82,8 @@ impl<K: Key, V: Value> Table<K, V> {
         )
     }
 
-    /// Each change as an event. `None` is a delete.
+    /// Each change as an event. `None` is a delete. The operators that make the table then take
+    /// their input in order, so that the changes are the same in each run.
     pub fn changes(&self) -> Stream<K, Option<V>> {
         self.updates
             .add(suppress::each_change::<K, V>(self.updates.edge()))
@@ -98,7 +99,7 @@ impl<K: Key, V: Value> Table<K, V> {
         changes.to_with_nulls(&topic);
     }
 
-    /// Lets a step that an upgrade adds begin with history. See [`Stream::from_history`].
+    /// Lets an operator that an upgrade adds begin with history. See [`Stream::from_history`].
     pub fn from_history(&self) -> Self {
         self.updates.from_history();
         self.clone()
@@ -114,7 +115,7 @@ impl<K: Key, V: Value> Table<K, V> {
         self.clone()
     }
 
-    /// Names the step that made this table. See [`Stream::named`].
+    /// Names the operator that made this table. See [`Stream::named`].
     pub fn named(&self, name: &str) -> Self {
         self.updates.named(name);
         for (part, ending) in &self.parts {
@@ -130,10 +131,11 @@ impl<K: Key, V: Value> Table<K, V> {
     /// its own watermark is taken at that watermark. The last change of a key in its table still
     /// wins, and counts from the newest time that the key has had; a few bytes stay for each key.
     ///
-    /// Each join and `regroup` of a chain needs the call. An upgrade can add it once the moved
-    /// topics of the step's stages are read: the step keeps its state, and its versions are exact
-    /// from the newest time that it has seen. No upgrade can remove it from a step, or convert the
-    /// types of the left rows and results of its `join_on` or the values of its `regroup`.
+    /// Each join and `regroup` of a chain needs the call. An upgrade can add it once the
+    /// repartition topics of the operator's stages are read: the operator keeps its state, and its
+    /// versions are exact from the newest time that it has seen. No upgrade can remove it from an
+    /// operator, or convert the types of the left rows and results of its `join_on` or the values
+    /// of its `regroup`.
     pub fn in_time_order(&self) -> Self {
         let mut graph = self.updates.graph.lock();
         let last = &graph.nodes[self.updates.subject];
@@ -161,7 +163,7 @@ impl<K: Key, V: Value> Table<K, V> {
         self.clone()
     }
 
-    /// Converts what the step that made this table has stored. See [`Stream::state_from`].
+    /// Converts what the operator that made this table has stored. See [`Stream::state_from`].
     pub fn state_from<Old: Stored, New: Stored>(
         &self,
         convert: impl Fn(Old) -> New + Send + Sync + 'static,
@@ -175,7 +177,7 @@ impl<K: Key, V: Value> Table<K, V> {
     }
 }
 
-/// Steps that store the values.
+/// Operators that store the values.
 impl<K: Key, V: Value + Stored> Table<K, V> {
     /// A table with the keys that both tables have. An unchanged result is not sent again.
     ///
@@ -207,9 +209,9 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// Joins each row with the row of `right` whose key it names, and again when either changes.
     /// The result has this table's keys, except where `combine` returns `None`.
     ///
-    /// It passes two moved topics, and keeps a few bytes for each key that was ever in this table.
-    /// If a later operator needs each change, it does so for `right` too, and a result is at least
-    /// as new as both of its rows.
+    /// It passes two repartition topics, and keeps a few bytes for each key that was ever in this
+    /// table. If a later operator needs each change, it does so for `right` too, and a result is at
+    /// least as new as both of its rows.
     pub fn join_on<J: Key, R: Value + Stored, W: Value + Stored>(
         &self,
         right: &Table<J, R>,
@@ -270,13 +272,13 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// Lets the change with the newest time win, instead of the last in the log.
     ///
     /// [`Stream::with_table`] then uses the value as of each event's time, once the watermark has
-    /// passed it. Events more than `history` behind the watermark go to the late topic, and so do
-    /// such changes unless they are the newest of their key.
+    /// passed it. Events more than `history` behind their own watermark go to the late topic, and
+    /// so do such changes unless they are the newest of their key.
     ///
     /// Behind an aggregate or a join the last change wins, because it builds on the others. If it
     /// stems from an event that is out of order, it counts from the newest time of its key. That
-    /// holds through `changes` and `latest` too, up to a new key, a `merge` or a step that goes by
-    /// time.
+    /// holds through `changes` and `latest` too, up to a new key, a `merge` or an operator that
+    /// goes by time.
     pub fn versioned(&self, history: Duration) -> Self {
         let last_wins = is_computed(&self.updates.graph.lock().nodes, &self.updates.edge());
         let newest = self.updates.add(versioned::table::<K, V>(
@@ -297,8 +299,8 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     }
 }
 
-/// Whether an edge has the rows that a step computes of several events, by the same keys and in the
-/// same order. A key's last change is then its newest.
+/// Whether an edge has the rows that an operator computes of several events, by the same keys and
+/// in the same order. A key's last change is then its newest.
 fn is_computed<'a>(nodes: &'a [Node], mut edge: &'a Edge) -> bool {
     loop {
         let node = &nodes[edge.from.node];

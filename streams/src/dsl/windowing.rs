@@ -85,7 +85,8 @@ impl<K: Key, V: Value + Stored> Windowing<K, V> {
         Table::new(rows)
     }
 
-    /// The events whose window had closed. If no step uses them, they go to the topic `<app>-late`.
+    /// The events whose window had closed. If no operator uses them, they go to the topic
+    /// `<app>-late`.
     pub fn late(&self) -> Stream<K, Late<V>> {
         self.late.clone()
     }

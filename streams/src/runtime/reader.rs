@@ -20,8 +20,8 @@ use crate::{Key, Time, Topic, Value};
 /// No delete is written, compacted and dropped within this.
 const MOMENT: Duration = Duration::from_secs(1);
 
-/// Looks up rows in a topic that [`Table::to`](crate::Table::to) writes, from any copy of the app
-/// or any other program.
+/// Looks up rows in a topic that [`Table::to`](crate::Table::to) writes, from any instance of the
+/// app or any other program.
 ///
 /// An answer has every change that readers of committed records could see when it was asked for.
 /// The first question about a partition reads all of it into memory, and later ones read what is

@@ -1,4 +1,4 @@
-//! Starts a copy of an app, and begins a new session after each fault.
+//! Starts an instance of an app, and begins a new session after each fault.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,7 +27,8 @@ pub(crate) enum Until {
     EndOfInput,
 }
 
-/// A copy of an app that runs in the background. Dropping it stops the copy without waiting.
+/// An instance of an app that runs in the background. Dropping it stops the instance without
+/// waiting.
 #[must_use = "the app stops when this is dropped"]
 pub struct Running {
     instance: Arc<Instance>,
@@ -36,7 +37,7 @@ pub struct Running {
 }
 
 impl Running {
-    /// What this copy has done and is doing.
+    /// What this instance has done and is doing.
     pub fn status(&self) -> Status {
         self.instance.status()
     }
@@ -46,7 +47,7 @@ impl Running {
         self.http_address
     }
 
-    /// Waits until the copy has ended, which it does by itself only with an error. The error is
+    /// Waits until the instance has ended, which it does by itself only with an error. The error is
     /// returned once. Dropping the future changes nothing.
     pub async fn wait(&mut self) -> Result<(), Error> {
         let Some(task) = &mut self.task else {
@@ -57,7 +58,7 @@ impl Running {
         joined(result)
     }
 
-    /// Commits and leaves the group, so that other copies take over at once. If the brokers or a
+    /// Commits and leaves the group, so that other instances take over at once. If the brokers or a
     /// function do not answer within the session timeout, the next owners repeat the work since the
     /// last commit.
     pub async fn stop(mut self) -> Result<Summary, Error> {
@@ -204,7 +205,7 @@ fn warn_of_removal(instance: &Instance) {
     );
 }
 
-/// Whether a checkpoint's offset is not in its state log.
+/// Whether a checkpoint's offset is not in its changelog.
 fn is_stale_checkpoint(error: &ClientError, plan: &Plan) -> bool {
     error.reason() == Reason::OffsetOutOfRange
         && matches!(error, ClientError::Partition { topic, .. } if plan.reader_of(topic).is_none())

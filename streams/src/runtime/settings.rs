@@ -1,4 +1,4 @@
-//! How one copy of an app runs.
+//! How one instance of an app runs.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -9,14 +9,15 @@ use crate::{Client, Compression, Credentials, OnUnreadable, Tls};
 
 const MAX_WORKERS: usize = 256;
 
-/// Where a copy keeps the state of its tasks. The state log on the brokers always has all of it.
+/// Where an instance keeps the state of its tasks. The changelog on the brokers always has all of
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Backend {
-    /// In a folder with the app's name inside this one, which only one copy can use at a time.
-    /// State may be larger than memory, and a restart reads only the end of the state log.
+    /// In a folder with the app's name inside this one, which only one instance can use at a time.
+    /// State may be larger than memory, and a restart reads only the end of the changelog.
     Disk(std::path::PathBuf),
-    /// In memory. Each start reads the whole state log.
+    /// In memory. Each start reads the whole changelog.
     Memory,
 }
 
@@ -25,10 +26,11 @@ pub enum Backend {
 pub enum Delivery {
     /// Results, state and input offsets are committed in one transaction.
     ExactlyOnce,
-    /// A stage without state writes its results and moved events before the transaction, so their
-    /// readers do not wait for it. After a failure they may repeat, and state behind a moved topic
-    /// may hold an event twice. Nothing fences those of a copy that has frozen: when it wakes, they
-    /// can follow the newer ones of its successor. A stage with state works as with `ExactlyOnce`.
+    /// A stage without state writes its results and repartitioned events before the transaction, so
+    /// their readers do not wait for it. After a failure they may repeat, and state behind a
+    /// repartition topic may hold an event twice. Nothing fences those of an instance that has
+    /// frozen: when it wakes, they can follow the newer ones of its successor. A stage with state
+    /// works as with `ExactlyOnce`.
     AtLeastOnce,
 }
 

@@ -1,4 +1,4 @@
-//! What a copy reports about itself.
+//! What an instance reports about itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use crate::topology::Stage;
 
 const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
-/// What a copy has committed since it started. A commit whose answer was lost is not counted.
+/// What an instance has committed since it started. A commit whose answer was lost is not counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Summary {
@@ -29,7 +29,7 @@ pub struct Summary {
     pub stragglers: u64,
 }
 
-/// What a copy has done and is doing.
+/// What an instance has done and is doing.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Status {
@@ -43,33 +43,33 @@ pub struct Status {
     pub commits: u64,
     /// The time that they took together.
     pub commit_time: Duration,
-    /// Records read from state logs, for restores and standbys.
+    /// Records read from changelogs, for restores and standbys.
     pub restored_records: u64,
     /// The share of recent time that the workers spent processing, from 0 to 1.
     pub busy_ratio: f64,
-    /// The tasks that this copy runs.
+    /// The tasks that this instance runs.
     pub tasks: Vec<TaskStatus>,
     /// The number of other tasks whose state it follows and has caught up with.
     pub ready_standbys: usize,
-    /// What each step has done in this copy's commits.
+    /// What each operator has done in this instance's commits.
     pub steps: Vec<StepStatus>,
-    /// Records that a step by key got in another partition than that of their key.
+    /// Records that an operator by key got in another partition than that of their key.
     pub misplaced: u64,
     /// How long the longest call of a function that has not returned has lasted.
     pub longest_call: Duration,
-    /// What `highwater app describe` says about this copy's tasks, such as a function that does not
-    /// return, a setting that would let time go on, or why a task does not begin. The wording may
-    /// change.
+    /// What `highwater app describe` says about this instance's tasks, such as a function that does
+    /// not return, a setting that would let time go on, or why a task does not begin. The wording
+    /// may change.
     pub notes: Vec<String>,
 }
 
-/// Totals of one step.
+/// Totals of one operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StepStatus {
     /// Its stage.
     pub stage: String,
-    /// Its place among the stage's steps.
+    /// Its place among the stage's operators.
     pub index: usize,
     /// Its name.
     pub name: String,
@@ -84,9 +84,9 @@ pub struct StepStatus {
 pub(super) struct Board {
     pub(super) totals: Status,
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
-    /// The tasks that the copy has, and leaves to a later program.
+    /// The tasks that the instance has, and leaves to a later program.
     pub(super) waiting: BTreeMap<TaskId, TaskReport>,
-    /// Why the copy stays out of the group.
+    /// Why the instance stays out of the group.
     pub(super) absence: Option<String>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
@@ -100,13 +100,13 @@ pub(super) struct Board {
     /// How far all instances have read.
     pub(super) newest: Newest,
     steps: BTreeMap<(String, usize), StepStatus>,
-    /// How many records of its state log each store lacks.
+    /// How many records of its changelog each store lacks.
     pub(super) behind: BTreeMap<TaskId, u64>,
     /// By worker.
     pub(super) busy_ratios: BTreeMap<u32, f64>,
-    /// Committed offsets of moved topics that are not trimmed yet.
+    /// Committed offsets of repartition topics that are not trimmed yet.
     pub(super) trimmable: BTreeMap<TopicPartition, u64>,
-    /// How far this copy has read the topics of `table_everywhere`.
+    /// How far this instance has read the topics of `table_everywhere`.
     pub(super) everywhere: BTreeMap<TopicPartition, u64>,
     /// Where a bounded run ends.
     pub(super) ends: BTreeMap<TopicPartition, u64>,

@@ -1,4 +1,4 @@
-//! The bytes of a user's value in state logs and moved topics.
+//! The bytes of a user's value in changelogs and repartition topics.
 //!
 //! ```text
 //! format id: u32, big-endian | the value in postcard, or in MessagePack if its type needs that
@@ -114,7 +114,7 @@ pub(crate) struct Upgrade {
 }
 
 impl Upgrade {
-    /// The upgrades for a value, and for the containers that steps keep such values in.
+    /// The upgrades for a value, and for the containers that operators keep such values in.
     pub(crate) fn all<Old: Stored, New: Stored>(
         convert: impl Fn(Old) -> New + Send + Sync + 'static,
     ) -> [Self; 4] {

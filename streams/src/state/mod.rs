@@ -1,6 +1,6 @@
-//! The state of steps: typed caches over one store of bytes for each task.
+//! The state of operators: typed caches over one store of bytes for each task.
 //!
-//! Uncommitted changes exist only in the caches. A commit writes them to the stage's state log, and
+//! Uncommitted changes exist only in the caches. A commit writes them to the stage's changelog, and
 //! the store applies those records once they are committed. So the store holds nothing that the log
 //! lacks, and dropping the caches is a rollback.
 

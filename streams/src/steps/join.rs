@@ -50,7 +50,7 @@ impl Within {
         }
     }
 
-    /// Accepts events that are up to `grace` older than the watermark.
+    /// Accepts events that are up to `grace` older than their own watermark.
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace, ..self }
     }

@@ -19,7 +19,7 @@ use crate::{Key, Stored, Time, Value};
 pub trait Process<K, V>: Send + Sync + 'static {
     /// What is kept for a key. Setting it to `None` deletes it.
     type State: Stored;
-    /// What the step emits.
+    /// What the operator emits.
     type Out: Value;
 
     /// Handles an event.
@@ -106,7 +106,7 @@ impl<W> Context<'_, W> {
         self.wish(By::Watermark, time, false);
     }
 
-    /// The clock of the copy that runs the step.
+    /// The clock of the instance that runs the operator.
     pub fn clock(&self) -> Time {
         self.clock
     }

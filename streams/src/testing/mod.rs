@@ -401,7 +401,7 @@ pub struct SetAside {
     pub key: Option<Bytes>,
     /// The record's value.
     pub value: Option<Bytes>,
-    /// The step that set it aside.
+    /// The operator that set it aside.
     pub step: String,
     /// Why.
     pub reason: String,

@@ -9,7 +9,7 @@ use crate::{BoxError, Stored};
 /// Reads and writes the values of a topic. See [`Topic::with_codec`](crate::Topic::with_codec).
 pub trait Codec<V>: Send + Sync + 'static {
     /// Reads a value. Slicing `bytes` copies nothing. It shares the memory of its batch, unless the
-    /// value goes to a table or a step with state.
+    /// value goes to a table or an operator with state.
     fn decode(&self, bytes: &Bytes) -> Result<V, BoxError>;
 
     /// Appends a value to `out`.

@@ -18,7 +18,8 @@ use crate::{BoxError, Time, Value};
 /// | `Option<K>` | null for `None` |
 /// | tuples | the parts joined by `,`, with `\` before a `,` or `\`, and `\N` for null |
 ///
-/// Steps with state take keys of up to 16 KiB. A record with a longer one goes to the dead topic.
+/// Operators with state take keys of up to 16 KiB. A record with a longer one goes to the dead
+/// topic.
 ///
 /// Implement it for other encodings. Two keys must have equal bytes exactly if they are equal.
 pub trait Key: Value + Eq + Hash {

@@ -124,8 +124,8 @@ impl<K: Key> Topic<K, String> {
 }
 
 impl<K: Key> Topic<K, Bytes> {
-    /// A topic whose values are passed on as they are. They are copied only for a table or a step
-    /// with state.
+    /// A topic whose values are passed on as they are. They are copied only for a table or an
+    /// operator with state.
     pub fn bytes(name: &str) -> Self {
         Self::with_codec(name, codec::Raw)
     }
@@ -171,7 +171,7 @@ impl<K: Key, V: Value> Topic<K, V> {
         self.timed_by(Clock::Ingestion, None)
     }
 
-    /// Uses the clock of the copy that handles the record.
+    /// Uses the clock of the instance that handles the record.
     pub fn processing_time(self) -> Self {
         self.timed_by(Clock::Processing, None)
     }
@@ -185,7 +185,8 @@ impl<K: Key, V: Value> Topic<K, V> {
     }
 
     /// How far the events of one partition may be out of order. The watermark stays this far behind
-    /// the newest event. One second unless set.
+    /// the newest event, and whether an event is late depends only on the events before it in its
+    /// partition. One second unless set.
     pub fn disorder(mut self, disorder: Duration) -> Self {
         self.settings.time.disorder = disorder;
         self
@@ -241,7 +242,7 @@ impl<K: Key, V: Value> Topic<K, V> {
         self
     }
 
-    /// Moves each record to the partition of its key before a step works by key. Use it if the
+    /// Moves each record to the partition of its key before an operator works by key. Use it if the
     /// producers do not place keys by murmur2, as librdkafka does not by default, or if the topic
     /// had grown before the app first read it.
     pub fn repartition(mut self) -> Self {

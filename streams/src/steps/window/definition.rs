@@ -105,6 +105,9 @@ pub(super) enum Shape {
 ///
 /// A window closes when the watermark reaches its end plus the grace period. It then gives its
 /// result once and is forgotten. A window without events gives nothing.
+///
+/// An event is late if its own watermark has reached that time: the newest time of its partition so
+/// far, less the disorder. How far the app has read other partitions does not matter.
 #[derive(Clone, Copy, Debug)]
 #[must_use]
 pub struct Windows {
