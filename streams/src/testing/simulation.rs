@@ -322,6 +322,7 @@ impl Simulation {
 #[cfg(test)]
 mod tests {
     mod bounded_runs;
+    mod determinism;
     mod interruptions;
     mod restarts;
     mod stored_times;

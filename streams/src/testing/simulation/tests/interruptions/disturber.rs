@@ -75,6 +75,7 @@ impl Disturber {
         sizes.extend(self.outputs.clone());
         let mut plan = Plan::new("app", &driver.graph, &sizes, &self.stored, driver.tolerance)?;
         (self.stored, plan.patience) = (plan.succeed(&self.stored)?, Duration::ZERO);
+        plan.straggler_wait = Duration::ZERO;
         let outputs = plan.outputs.iter();
         (self.outputs).extend(outputs.map(|(topic, size)| (topic.to_string(), *size)));
 
@@ -160,6 +161,7 @@ impl Disturber {
         if is_gentle || self.chance.random() {
             self.runtime.block_on(tokio::task::yield_now());
         }
+        simulation.share_progress();
         let (plan, topics, now) = (&simulation.plan, &mut simulation.topics, simulation.now);
         for it in &mut simulation.tasks {
             if is_gentle || self.chance.random_ratio(3, 4) {
