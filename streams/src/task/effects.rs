@@ -94,6 +94,13 @@ impl Panic {
 }
 
 impl Quarantine {
+    /// The index of the operator that a record has made panic.
+    #[inline]
+    pub(super) fn failed_step(&self, arrival: &Arrival) -> Option<usize> {
+        let panic = self.panics.get(&(arrival.input, arrival.record.offset.0))?;
+        Some(panic.step_index)
+    }
+
     /// Whether a dead letter for a panic is not committed yet.
     pub(super) fn has_skipped(&self) -> bool {
         self.panics.values().any(|panic| panic.is_skipped)
@@ -157,28 +164,23 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    /// Whether a record has made a step panic that `is_reached` accepts by its index. The record
-    /// then goes to the dead topic, once for all its events.
-    #[inline]
-    pub(super) fn skips_poison(
+    /// Sends a record that has caused a panic to the dead topic, once for all its events.
+    pub(super) fn skip_poison(
         &mut self,
         input: &Input,
         arrival: &Arrival,
+        notes: Vec<Header>,
         now: Time,
-        is_reached: impl FnOnce(usize) -> bool,
-    ) -> Result<bool> {
+    ) -> Result<()> {
         let place = (arrival.input, arrival.record.offset.0);
         let panic = self.quarantine.panics.get_mut(&place);
-        let Some(panic) = panic.filter(|panic| is_reached(panic.step_index)) else {
-            return Ok(false);
+        let Some(panic) = panic.filter(|panic| !panic.is_skipped) else {
+            return Ok(());
         };
-        if !panic.is_skipped {
-            panic.is_skipped = true;
-            let step = panic.step.clone();
-            let cause = panic.cause.clone();
-            self.dead(&step, input, &arrival.record, &cause, Vec::new(), now)?;
-        }
-        Ok(true)
+        panic.is_skipped = true;
+        let step = panic.step.clone();
+        let cause = panic.cause.clone();
+        self.dead(&step, input, &arrival.record, &cause, notes, now)
     }
 
     /// Sends a record that failed to the dead topic, unless too many have.

@@ -8,7 +8,7 @@ use super::chunk::{Arrival, Event};
 use super::effects::{Letter, Panic, header, shown_key};
 use crate::error::{Error, Result, catch_panic};
 use crate::topic::key_bytes;
-use crate::topology::PlannedStep;
+use crate::topology::{PlannedStep, Rows};
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
 
 impl Pass<'_> {
@@ -24,18 +24,50 @@ impl Pass<'_> {
         Ok(())
     }
 
-    /// Whether a held event has made this step or a later one panic, so that the sorter drops it.
-    /// Steps that have had the event already keep what they made of it.
+    /// Whether the events of this input that stem from a record are dropped here, because the
+    /// record has caused a panic. See [`is_dropped_at`].
+    fn drops(&self, input: usize, arrival: &Arrival) -> bool {
+        // The results of a lookup never stem from the record of a row.
+        let is_lookup = matches!(self.step().node.rows, Rows::LooksUp | Rows::LooksUpVersions);
+        let failed = self.effects.quarantine.failed_step(arrival);
+        failed.is_some_and(|failed| is_dropped_at(self.steps, self.index, failed))
+            && !(is_lookup && input == 1)
+    }
+
+    /// Drops those of the events that have just arrived at an input of an operator that sorts.
+    #[cold]
+    pub(super) fn drop_poison<K, V>(&mut self, input: usize, events: &mut Vec<Event<K, V>>) {
+        events.retain(|event| {
+            let arrival = self.chunk.arrival(event.origin);
+            let Some(arrival) = arrival.filter(|it| self.drops(input, it)) else {
+                return true;
+            };
+            self.dropped.push(arrival.clone());
+            false
+        });
+    }
+
+    /// The same for a held event. Returns whether it is dropped.
     #[inline]
-    pub(super) fn skips_poison(&mut self, arrival: &Arrival) -> Result<bool> {
-        let input = &self.inputs[arrival.input];
-        let is_reached = |step| leads_to(self.steps, self.index, step);
-        let skips = self
-            .effects
-            .skips_poison(input, arrival, self.now.wall, is_reached)?;
-        // A commit must get past this event before the next one can panic.
-        self.is_cut_short |= skips;
-        Ok(skips)
+    pub(super) fn drops_held(&mut self, input: usize, arrival: &Arrival) -> bool {
+        let drops = self.drops(input, arrival);
+        if drops {
+            self.dropped.push(arrival.clone());
+            // A commit must get past this event before the next one can panic.
+            self.is_cut_short = true;
+        }
+        drops
+    }
+
+    /// Sends the records of the dropped events to the dead topic.
+    pub(super) fn set_dropped_aside(&mut self) -> Result<()> {
+        for arrival in self.dropped.drain(..) {
+            let input = &self.inputs[arrival.input];
+            let notes = vec![deduplication_note(&self.steps[self.index])];
+            self.effects
+                .skip_poison(input, &arrival, notes, self.now.wall)?;
+        }
+        Ok(())
     }
 
     /// Calls a user function that changes no state. If it fails, see [`Pass::fail`]. A panic is
@@ -63,10 +95,7 @@ impl Pass<'_> {
         let step = &self.step().node.name;
         if let Some(Arrival { input, record }) = self.chunk.arrival(event.origin) {
             let input = &self.inputs[*input];
-            let notes = vec![match self.step().is_deduplicated {
-                true => header(headers::DEDUPLICATED, ""),
-                false => header(headers::NOT_DEDUPLICATED, ""),
-            }];
+            let notes = vec![deduplication_note(self.step())];
             return self
                 .effects
                 .dead(step, input, record, cause, notes, self.now.wall);
@@ -135,10 +164,25 @@ impl Pass<'_> {
     }
 }
 
-/// Whether the events of step `from` reach step `to`, or the two are the same.
-fn leads_to(steps: &[PlannedStep], from: usize, to: usize) -> bool {
-    let mut sources = steps[to].node.inputs.iter().map(|edge| edge.from.node);
-    from == to || sources.any(|source| source >= from && leads_to(steps, from, source))
+/// Whether a record that has made operator `failed` panic is dropped at `step`: at the last operator
+/// on its way that sorts, or at its source if there is none. A commit may come while a sorter holds
+/// the event, so the operators before that one must keep the record in every run.
+pub(super) fn is_dropped_at(steps: &[PlannedStep], step: usize, failed: usize) -> bool {
+    if step == failed {
+        return true;
+    }
+    let mut sources = steps[failed].node.inputs.iter().map(|edge| edge.from.node);
+    !steps[failed].waits.sorts()
+        && sources.any(|source| source >= step && is_dropped_at(steps, step, source))
+}
+
+/// Tells a replay whether `deduplicate` remembers a record that is dropped at this operator.
+fn deduplication_note(step: &PlannedStep) -> Header {
+    if step.is_deduplicated {
+        header(headers::DEDUPLICATED, "")
+    } else {
+        header(headers::NOT_DEDUPLICATED, "")
+    }
 }
 
 /// JSON, or MessagePack for what JSON cannot hold, such as a map whose keys are pairs.

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use super::chunk::Arrival;
+use super::failures::is_dropped_at;
 use super::input::Decoded;
 use super::timing::Timing;
 use super::{Input, Task};
@@ -114,13 +115,14 @@ impl Task {
             input: index,
             record,
         };
-        if self
-            .effects
-            .skips_poison(input, &arrival, now.wall, |_| true)?
-        {
-            return Ok(true);
+        let failed = self.effects.quarantine.failed_step(&arrival);
+        let steps = &self.effects.plan.stages[self.id.stage].steps;
+        if failed.is_some_and(|failed| is_dropped_at(steps, input.step, failed)) {
+            self.effects
+                .skip_poison(input, &arrival, Vec::new(), now.wall)?;
+        } else {
+            input.source.accept(time, order, self.chunk.add(arrival));
         }
-        input.source.accept(time, order, self.chunk.add(arrival));
-        Ok(false)
+        Ok(failed.is_some())
     }
 }

@@ -411,6 +411,7 @@ impl Task {
                 host: &self.host,
                 origin: Origin::NONE,
                 taken: 0,
+                dropped: Vec::new(),
                 chunk: &mut self.chunk,
                 events_left: if is_paused { 0 } else { events },
                 timers_left: if is_paused { 0 } else { timers },
@@ -426,6 +427,7 @@ impl Task {
                 Ok(result) => result?,
                 Err(cause) => return pass.blame(cause).map(|()| false),
             }
+            pass.set_dropped_aside()?;
             if pass.has_fired_enough() {
                 (self.busy_step, self.has_due_timers) = (open.index, true);
             } else if pass.jobs == Jobs::Enough {

@@ -77,6 +77,8 @@ pub(crate) struct Pass<'a> {
     pub(super) origin: Origin,
     /// The number of events that the step has taken.
     pub(super) taken: usize,
+    /// The records whose events it has dropped, because they have caused a panic.
+    pub(super) dropped: Vec<Arrival>,
     pub(super) chunk: &'a mut Chunk,
     /// How many more events its sorter may release.
     pub(super) events_left: usize,
@@ -125,11 +127,16 @@ impl<'a> Pass<'a> {
         };
         let events: &mut Vec<Event<K, V>> = events.downcast_mut().expect("ports are typed");
         self.taken += events.len();
-        if self.steps[from.node].last_readers[from.output] == Some((self.index, input)) {
+        let is_last = self.steps[from.node].last_readers[from.output] == Some((self.index, input));
+        let mut events = if is_last {
             std::mem::take(events)
         } else {
             events.clone()
+        };
+        if !self.effects.quarantine.panics.is_empty() && self.step().waits.sorts() {
+            self.drop_poison(input, &mut events);
         }
+        events
     }
 
     /// Gives the memory of taken events back to their source, if they came straight from one. A

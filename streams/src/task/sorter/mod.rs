@@ -124,9 +124,9 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
                 }
             };
             let side = if is_left {
-                self.left.pop(pass, position)?.map(Side::Left)
+                self.left.pop(pass, position).map(Side::Left)
             } else {
-                self.right.pop(pass, position)?.map(Side::Right)
+                self.right.pop(pass, position).map(Side::Right)
             };
             if let Some(side) = side {
                 return Ok(Some(Next::Event(side)));

@@ -200,19 +200,19 @@ impl<K: Key, V: Stored> Queue<K, V> {
         &mut self,
         pass: &mut Pass<'_>,
         position: Option<Position>,
-    ) -> Result<Option<Event<K, V>>> {
+    ) -> Option<Event<K, V>> {
         let mut event = if self.first_run(pass).is_some() {
-            self.pop_held(pass)?
+            self.pop_held(pass)
         } else {
             self.arrived.pop_front()
         };
         if let (Some(event), Some(position)) = (&mut event, position) {
             event.order = order_at(position);
         }
-        Ok(event)
+        event
     }
 
-    fn pop_held(&mut self, pass: &mut Pass<'_>) -> Result<Option<Event<K, V>>> {
+    fn pop_held(&mut self, pass: &mut Pass<'_>) -> Option<Event<K, V>> {
         let mut run = self.runs.peek_mut().expect("the heap has a first run");
         let held = run.events.pop_front().expect("a run that is due is loaded");
         run.is_used = true;
@@ -224,18 +224,18 @@ impl<K: Key, V: Stored> Queue<K, V> {
         }
         let Held { mut event, origin } = held;
         let Some(kept) = origin else {
-            return Ok(Some(event));
+            return Some(event);
         };
         if let Some(arrival) = kept.arrival {
-            if pass.skips_poison(&arrival)? {
-                return Ok(None);
+            if pass.drops_held(usize::from(!self.is_left), &arrival) {
+                return None;
             }
             event.origin = pass.chunk.add(arrival);
         }
         if let Some(carried) = kept.carried {
             event.origin = pass.carry(event.origin, carried);
         }
-        Ok(Some(event))
+        Some(event)
     }
 
     /// Holds the events of this pass that were not released.

@@ -1,0 +1,38 @@
+//! Where a record that causes a panic is dropped.
+
+use std::panic::resume_unwind;
+use std::time::Duration;
+
+use crate::{App, Topic, at};
+
+const POISON: u32 = 13;
+
+#[test]
+fn the_operators_before_a_sorter_keep_a_record_whether_or_not_it_was_held() {
+    for is_held in [false, true] {
+        let [events, rows, copies, results] =
+            ["events", "rows", "copies", "results"].map(Topic::<u32, u32>::json);
+        let rows = rows.max_delay(Duration::MAX);
+        let app = App::new("app");
+        let stream = app.stream(&events);
+        stream.to(&copies);
+        let look_up = |value, _: Option<&u32>| match value {
+            // Unlike `panic!`, this prints nothing.
+            POISON => resume_unwind(Box::new("poison")),
+            _ => Some(value),
+        };
+        stream.with_table(&app.table(&rows), look_up).to(&results);
+        let driver = app.test();
+        if !is_held {
+            driver.input(&rows).send(0, 0, at("10:05"));
+        }
+        for value in [1, POISON, 2] {
+            driver.input(&events).send(0, value, at("10:00"));
+            driver.commit();
+        }
+        driver.finish();
+        assert_eq!(driver.output(&copies).take(), [(0, 1), (0, POISON), (0, 2)]);
+        assert_eq!(driver.output(&results).take(), [(0, 1), (0, 2)]);
+        assert_eq!(driver.dead().len(), 1);
+    }
+}
