@@ -157,12 +157,19 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
         let kept_from = pass.history_start(self.history);
         let mut events = self.take_on_time(pass, kept_from)?;
         self.old_events.move_to(pass, &mut events)?;
-        let changes = pass.take(1);
+        let changes = pass.take::<K, Option<R>>(1);
+        for change in &changes {
+            pass.check_not_ended(change.time, pass.own_watermark(change))?;
+        }
         self.sorter.admit_both(pass, events, changes)?;
         let mut out = Vec::new();
         while let Some(side) = self.sorter.next_side(pass)? {
             match side {
-                Side::Left(event) => out.extend(self.look_up(pass, event)?),
+                Side::Left(event) => {
+                    // A version of the event's own time would change the answer too.
+                    pass.note_result(event.time.plus(1));
+                    out.extend(self.look_up(pass, event)?);
+                }
                 Side::Right(change) => {
                     let version = (change.time, change.value);
                     self.versions

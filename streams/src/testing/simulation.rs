@@ -324,6 +324,7 @@ mod tests {
     mod bounded_runs;
     mod determinism;
     mod interruptions;
+    mod later_runs;
     mod panics;
     mod restarts;
     mod stored_times;
