@@ -172,6 +172,10 @@ pub struct Plan {
     /// are still where they were.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub before_reset: Vec<Input>,
+    /// The inputs in which the app has found keys outside the partitions that murmur2 gives for
+    /// them. They pass a repartition topic before any operator works by key.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub repartitioned: BTreeSet<String>,
 }
 
 /// An upgrade after which tasks read old records once more, for the new steps alone.

@@ -9,7 +9,9 @@ use highwater_streams_plan::{self as stored, topics};
 
 use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
-use super::{Instance, MAX_WRITE_BYTES, leftovers, old_instances, published, superseded};
+use super::{
+    Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, superseded,
+};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::task::Limits;
@@ -59,7 +61,8 @@ impl Deployment {
         last: Option<&stored::Plan>,
     ) -> Result<Option<Self>> {
         loop {
-            let deployment = Self::attempt(instance, last).await?;
+            let deployment = Self::attempt(instance, last).await;
+            let deployment = deployment.map_err(|error| misplaced::explain(instance, error))?;
             if old_instances::are_members(instance).await? {
                 return Ok(None);
             }
@@ -69,8 +72,8 @@ impl Deployment {
         }
     }
 
-    /// `None` if another copy has stored a plan meanwhile, after a wait for a later program, or if
-    /// old instances still use the stored plan.
+    /// `None` if another copy has stored a plan meanwhile, after a wait for a later program, if
+    /// old instances still use the stored plan, or if an input turns out to have misplaced keys.
     async fn attempt(instance: &Instance, last: Option<&stored::Plan>) -> Result<Option<Self>> {
         let (admin, app) = (instance.client.admin(), &instance.settings.name);
         let mut existing = catalog(&admin).await?;
@@ -88,6 +91,7 @@ impl Deployment {
         }
         let mut old = reading.plan.clone();
         update_past(instance, &mut old, &commits, &existing);
+        misplaced::add_findings(instance, &mut old, &existing);
         let sizes = existing
             .iter()
             .map(|(name, (_, size))| (name.clone(), *size))
@@ -103,13 +107,9 @@ impl Deployment {
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
         stored.former_inputs.retain(exists);
         leftovers::check(instance, &plan, [&old, &stored], &existing, &commits).await?;
-        for input in stored.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
-            let is_newcomer = is_newcomer(instance, &input.topic, &old);
-            pin_input(&admin, &plan, input, &existing, is_newcomer).await?;
-            input.added_from = added_from(input, &old, &commits);
-            if old.input(&input.topic).is_none() {
-                input.former_watermarks_ms = task_watermarks(&commits, &input.topic);
-            }
+        locate_inputs(instance, &plan, (&old, &mut stored), &existing, &commits).await?;
+        if misplaced::sample(instance, &plan, [&old, &stored], &commits).await? {
+            return Ok(None);
         }
         if old.version < stored.version && old_instances::are_members(instance).await? {
             return Ok(None);
@@ -125,6 +125,7 @@ impl Deployment {
         if stored != old || last.is_none() {
             drop_watermarks(&admin, &plan, &existing).await?;
         }
+        misplaced::announce(instance, &commits);
         announce(instance, &plan, &existing).await;
         Ok(Some(Self {
             first_reads: note_first_reads(instance, &stored, reading, &commits).await?,
@@ -146,6 +147,26 @@ impl Deployment {
         Ok(known.all(|(name, known)| existing.get(name) == Some(known))
             && found_topics(instance, &self.plan, &existing) == self.found)
     }
+}
+
+/// Notes in the new plan where the app begins in each input.
+async fn locate_inputs(
+    instance: &Instance,
+    plan: &Plan,
+    (old, new): (&stored::Plan, &mut stored::Plan),
+    existing: &Catalog,
+    commits: &GroupCommits,
+) -> Result<()> {
+    let admin = instance.client.admin();
+    for input in new.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
+        let is_newcomer = is_newcomer(instance, &input.topic, old);
+        pin_input(&admin, plan, input, existing, is_newcomer).await?;
+        input.added_from = added_from(input, old, commits);
+        if old.input(&input.topic).is_none() {
+            input.former_watermarks_ms = task_watermarks(commits, &input.topic);
+        }
+    }
+    Ok(())
 }
 
 /// Gives the warnings of a plan, and lets other apps notice new watermarks of their inputs.

@@ -1,13 +1,13 @@
 //! What a session does besides processing: it reports its tasks, trims moved topics, and watches
-//! for changed topics. A failure here is a warning, and the next round tries again.
+//! for changed topics and plans. A failure here is a warning, and the next round tries again.
 
 use std::time::{Duration, Instant};
 
 use highwater_client::{Offset, ProblemKind, TaskId};
 use highwater_streams_plan::TaskReport;
 
-use super::plan_topic::PlanWriter;
-use super::session::Session;
+use super::plan_topic::{PlanWriter, Reading};
+use super::session::{End, Session};
 use crate::error::{Error, Result};
 use crate::{Time, task};
 
@@ -44,13 +44,14 @@ impl<'a> Housekeeping<'a> {
         Ok(housekeeping)
     }
 
-    pub(super) async fn run_until_topics_change(&mut self) -> Result<()> {
+    pub(super) async fn run_until_change(&mut self) -> Result<End> {
         let Session {
             instance,
             deployment,
             ..
         } = self.session;
         let mut last_round = Instant::now();
+        let mut stored = Reading::new(instance);
         loop {
             tokio::time::sleep(TICK).await;
             self.check_instance_id()?;
@@ -60,10 +61,14 @@ impl<'a> Housekeeping<'a> {
                 continue;
             }
             last_round = if is_due { Instant::now() } else { last_round };
+            // If the plan topic cannot be read, the next round tries again.
+            if is_due && stored.read_on().await.is_ok() && stored.outdates(&deployment.stored)? {
+                return Ok(End::Outdated);
+            }
             match deployment.is_current(instance).await {
                 Ok(true) if is_due => self.round().await,
                 Ok(true) => {}
-                Ok(false) => return Ok(()),
+                Ok(false) => return Ok(End::TopicsChanged),
                 Err(error) => instance.warn("brokers", format_args!("{error}. The app waits")),
             }
         }

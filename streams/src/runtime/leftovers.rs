@@ -230,17 +230,35 @@ async fn check_placement(
     existing: &Catalog,
 ) -> Result<()> {
     for stage in &new.stages {
-        if let Some(log) = &stage.state_topic
-            && let Some((_, partitions)) = existing.get(log)
-            && may_get_first_moved_topic(old, stage)
-            && is_misplaced(instance, new, log, *partitions).await?
-        {
+        let Some(log) = &stage.state_topic else {
+            continue;
+        };
+        let Some((_, partitions)) = existing.get(log) else {
+            continue;
+        };
+        if !may_get_first_moved_topic(old, stage) {
+            continue;
+        }
+        let (misplaced, keys) = count_misplaced(instance, new, log, *partitions).await?;
+        let problem = format!(
+            "stage `{}` has keys in other tasks than murmur2 gives for them, and a repartition \
+             topic leads their events past their state",
+            stage.name
+        );
+        // Beyond a few stray keys, the producers place keys by another rule.
+        if misplaced * 10 > keys {
             return Err(Error::Incompatible(format!(
-                "stage `{}` has keys in other tasks than murmur2 gives for them, and a moved topic \
-                 would lead their events past their state. To move the state, run `highwater app \
-                 savepoint`, and `restore --tasks` with another number than {}",
-                stage.name, stage.tasks
+                "{problem}. To move the state, run `highwater app savepoint`, and `restore \
+                 --tasks` with another number than {}",
+                stage.tasks
             )));
+        }
+        if misplaced > 0 {
+            let warning = format!(
+                "{problem}. That concerns {misplaced} of {keys} sampled entries, whose results \
+                 stay wrong until `highwater app reset`"
+            );
+            instance.warn(&problem, warning);
         }
     }
     Ok(())
@@ -257,15 +275,15 @@ fn may_get_first_moved_topic(old: &stored::Plan, stage: &stored::Stage) -> bool 
         && moved.any(|input| before.inputs.iter().all(|it| it.topic != input.topic))
 }
 
-/// Whether the producers place keys by another rule, to judge by the first entries of each task. A
-/// few stray keys do not count. A step may run in fewer tasks than its stage has. `new` knows the
-/// form of the keys, which a plan of 0.1.1 does not.
-async fn is_misplaced(
+/// How many of the first entries of each task are misplaced, and how many were looked at. A step
+/// may run in fewer tasks than its stage has. `new` knows the form of the keys, which a plan of
+/// 0.1.1 does not.
+async fn count_misplaced(
     instance: &Instance,
     new: &stored::Plan,
     log: &str,
     tasks: u32,
-) -> Result<bool> {
+) -> Result<(usize, usize)> {
     let (mut keys, mut misplaced) = (0, 0);
     for partition in 0..tasks {
         let consumer = instance.client.consumer().skip_deleted();
@@ -285,7 +303,7 @@ async fn is_misplaced(
             })?;
         }
     }
-    Ok(misplaced * 10 > keys)
+    Ok((misplaced, keys))
 }
 
 /// Missing offsets are fetched again, because another copy may be making its first commit.

@@ -107,6 +107,11 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
+    /// Whether another instance has found misplaced keys that `own` ignores.
+    pub(super) fn outdates(&self, own: &Plan) -> Result<bool> {
+        Ok(!self.plan.repartitioned.is_subset(&own.repartitioned))
+    }
+
     /// The last value of a key.
     pub(super) fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>> {
         let json = self.records.get(key.as_bytes())?;

@@ -10,6 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::deployment::Deployment;
 use super::http::Server;
+use super::misplaced::{self, Finding};
 use super::session::{self, End};
 use super::stores::Stores;
 use super::{Instance, Settings, Status, Summary, joined};
@@ -152,7 +153,7 @@ async fn run_sessions(
     loop {
         let ended = session::run(&instance, &deployment, &stores).await;
         instance.board().forget_tasks();
-        let is_outdated = matches!(ended, Ok(End::Outdated));
+        let is_outdated = matches!(ended, Ok(End::Outdated) | Err(Error::Misplaced { .. }));
         match ended {
             Ok(End::Stopped) => {
                 if let Err(error) = stores.finish_sweeps(&instance.stop).await {
@@ -173,6 +174,14 @@ async fn run_sessions(
             }
             Err(Error::Client(error)) if is_stale_checkpoint(&error, &deployment.plan) => {
                 stores.discard(&instance.stop).await?;
+            }
+            Err(Error::Misplaced {
+                topic,
+                partition,
+                offset,
+            }) => {
+                let finding = Finding { partition, offset };
+                misplaced::note(&instance, &deployment, &topic, finding)?;
             }
             Err(error) => tolerate(&instance, error)?,
         }

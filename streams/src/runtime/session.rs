@@ -122,7 +122,7 @@ pub(super) async fn run(
         () = instance.stop.cancelled() => Ok(End::Stopped),
         () = session.outdated.cancelled() => Ok(End::Outdated),
         end = follow_group(&session, &mut member, &mut assignment) => end,
-        changed = housekeeping.run_until_topics_change() => changed.map(|()| End::TopicsChanged),
+        end = housekeeping.run_until_change() => end,
         Err(error) = everywhere.follow() => Err(error),
         Err(error) = stores.remove_idle() => Err(error),
         Err(error) = follow_writers(&session) => Err(error),

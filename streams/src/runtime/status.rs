@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_client::TopicPartition;
 use highwater_streams_plan::{TaskReport, TaskStatus};
 
+use super::misplaced::{Finding, Findings};
 use crate::LateReason;
 use crate::task::{Counts, TaskId};
 use crate::time::{Newest, Published, TopicTime, WriterLog};
@@ -53,7 +54,8 @@ pub struct Status {
     pub ready_standbys: usize,
     /// What each operator has done in this instance's commits.
     pub steps: Vec<StepStatus>,
-    /// Records that an operator by key got in another partition than that of their key.
+    /// Records that this instance has found outside the partition of their key. Each has made the
+    /// app repartition an input.
     pub misplaced: u64,
     /// How long the longest call of a function that has not returned has lasted.
     pub longest_call: Duration,
@@ -90,6 +92,7 @@ pub(super) struct Board {
     pub(super) absence: Option<String>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
+    pub(super) misplaced: Findings,
     /// The committed watermark of each task at each output.
     pub(super) output_marks: BTreeMap<Arc<str>, BTreeMap<TaskId, Published>>,
     /// The outputs that have got records since their watermarks were published.
@@ -172,6 +175,11 @@ impl Board {
             self.totals.summary.late += count;
             *self.totals.late.entry(*reason).or_default() += count;
         }
+    }
+
+    pub(super) fn add_misplaced(&mut self, topic: &str, finding: Finding) {
+        self.totals.misplaced += 1;
+        self.misplaced.insert(topic.to_owned(), finding);
     }
 
     pub(super) fn forget_tasks(&mut self) {

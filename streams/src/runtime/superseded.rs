@@ -83,10 +83,12 @@ pub(super) fn absence_for_routes([own, next]: [&Plan; 2], stored: &Plan) -> Opti
 /// prevented had it been in the group. It must have joined, so that any further one finds it there.
 pub(super) async fn has_missed_change(session: &Session) -> Result<bool> {
     let (instance, deployment) = (&session.instance, &session.deployment);
-    let stored = plan_topic::read(instance).await?;
-    Ok(is_cleared(&stored)
-        || stored.version != deployment.stored.version
-        || rerouted_topic(&deployment.stored, &stored).is_some()
+    let mut reading = Reading::new(instance);
+    reading.read_on().await?;
+    Ok(is_cleared(&reading.plan)
+        || reading.plan.version != deployment.stored.version
+        || reading.outdates(&deployment.stored)?
+        || rerouted_topic(&deployment.stored, &reading.plan).is_some()
         || !deployment.is_current(instance).await?)
 }
 

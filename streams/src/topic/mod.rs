@@ -242,16 +242,17 @@ impl<K: Key, V: Value> Topic<K, V> {
         self
     }
 
-    /// Moves each record to the partition of its key before an operator works by key. Use it if the
-    /// producers do not place keys by murmur2, as librdkafka does not by default, or if the topic
-    /// had grown before the app first read it.
+    /// Repartitions the records by key before an operator works by key. An app does that by itself
+    /// once it finds a key outside the partition that murmur2 gives for it. This call saves the
+    /// change of plan where such keys are expected, as from librdkafka's default partitioner.
     pub fn repartition(mut self) -> Self {
         self.settings.is_repartitioned = true;
         self
     }
 
-    /// Ends the warning about keys that are not where murmur2 puts them. Results are right only if
-    /// each key is in one partition, and in the same one of each topic that this is joined with.
+    /// Keeps the app from repartitioning this topic when keys are not where murmur2 puts them.
+    /// Results are right only if each key is in one partition, and in the same one of each topic
+    /// that this is joined with. A topic that the app repartitions already stays so until a reset.
     pub fn trust_partitioning(mut self) -> Self {
         self.settings.checks_keys = false;
         self

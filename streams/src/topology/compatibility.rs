@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use highwater_streams_plan as stored;
 
 use super::fills::is_lookup;
-use super::{Node, Plan, PlannedStep, Routes, Work, duplicate};
+use super::{Node, Plan, PlannedStep, Reading, Routes, Work, duplicate};
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::Setup;
@@ -35,6 +35,7 @@ impl Plan {
             fills: self.fills.clone(),
             former_inputs: self.former_inputs(old),
             before_reset: old.before_reset.clone(),
+            repartitioned: old.repartitioned.clone(),
         };
         new.state
             .values_mut()
@@ -161,21 +162,19 @@ impl Plan {
             .map(|node| &*node.name)
     }
 
+    /// The step that reads a topic.
+    pub(crate) fn source_of(&self, topic: &str) -> Option<(&PlannedStep, &Reading)> {
+        let steps = self.stages.iter().flat_map(|stage| &stage.steps);
+        let mut sources = steps.filter_map(|step| Some((step, step.node.reading()?)));
+        sources.find(|(_, reading)| *reading.topic.name == *topic)
+    }
+
     /// Whether this plan can process what an earlier one left in a moved topic.
     pub(crate) fn can_read(&self, topic: &str, format: u32) -> bool {
-        self.stages
-            .iter()
-            .flat_map(|stage| &stage.steps)
-            .any(|step| {
-                let reading = step
-                    .node
-                    .reading()
-                    .filter(|reading| *reading.topic.name == *topic);
-                reading.is_some_and(|reading| {
-                    let converts = |own| converts(&step.node, format, own);
-                    reading.moved_format.is_some_and(converts) || (reading.reads_format)(format)
-                })
-            })
+        self.source_of(topic).is_some_and(|(step, reading)| {
+            let converts = |own| converts(&step.node, format, own);
+            reading.moved_format.is_some_and(converts) || (reading.reads_format)(format)
+        })
     }
 }
 

@@ -111,8 +111,11 @@ fn attempt<'a>(nodes: &'a [Node], given: Given<'a>, detached: BTreeSet<&'a str>)
             Some(reading) => given.existing[&*reading.topic.name],
             None => planner.connect(&mut node, planner.detached_partitions(index)),
         };
-        let has_grown = |it: &Reading| given.old.has_grown(&it.topic.name, partitions);
-        node.scatters_keys |= node.reading().is_some_and(has_grown);
+        let has_misplaced_keys = |it: &Reading| {
+            let topic = &*it.topic.name;
+            given.old.has_grown(topic, partitions) || given.old.repartitioned.contains(topic)
+        };
+        node.scatters_keys |= node.reading().is_some_and(has_misplaced_keys);
         indexes.push(planner.push(node, partitions));
         let readers = sharing::readers(nodes, index);
         behind_moves.extend(planner.keep_moves(&readers, indexes[index]));

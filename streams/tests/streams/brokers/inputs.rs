@@ -20,29 +20,6 @@ async fn send_at(cluster: &Cluster, key: &str, partition: u32) {
 }
 
 #[tokio::test]
-async fn misplaced_keys_are_named_and_one_call_moves_them() {
-    for is_repartitioned in [false, true] {
-        let cluster = Cluster::new(2).await;
-        send_at(&cluster, "a", 0).await;
-        send_at(&cluster, "a", 1).await;
-        if is_repartitioned {
-            cluster.run(counting(&text("in").repartition())).await;
-            assert_eq!(cluster.shown("out").await, "a=2");
-            continue;
-        }
-        let mut copy = cluster.start(counting(&text("in"))).await;
-        until(&mut copy, |status| {
-            status.misplaced == 1
-                && status
-                    .notes
-                    .iter()
-                    .any(|it| it.contains("Topic::repartition"))
-        })
-        .await;
-    }
-}
-
-#[tokio::test]
 async fn a_topic_that_grows_under_a_running_count_changes_no_count() {
     let cluster = Cluster::new(2).await;
     let keys = Vec::from_iter((0..30).map(|key| key.to_string()));

@@ -14,6 +14,7 @@ mod generated;
 mod inputs;
 mod kills;
 mod many_tasks;
+mod misplaced;
 mod network;
 mod past;
 mod processes;

@@ -168,7 +168,9 @@ async fn cluster_with_misplaced_state() -> Cluster {
     let elsewhere = 1 - partition_of_key(b"a", 2);
     let record = Record::to("in").partition(elsewhere).key("a").value("a");
     cluster.producer.send(record).await.unwrap().await.unwrap();
-    cluster.run(counting(&text("in"))).await;
+    cluster
+        .run(counting(&text("in").trust_partitioning()))
+        .await;
     cluster
 }
 

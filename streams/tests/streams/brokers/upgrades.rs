@@ -270,7 +270,7 @@ async fn events_are_not_moved_away_from_state_that_another_hash_has_placed() {
     let elsewhere = 1 - highwater_client::partition_of_key(b"a", 2);
     let record = Record::to("in").partition(elsewhere).key("a").value("a");
     cluster.producer.send(record).await.unwrap().await.unwrap();
-    old.stream(&text("in")).count();
+    old.stream(&text("in").trust_partitioning()).count();
     cluster.run(old).await;
     new.stream(&text("in").repartition()).count();
     let reason = "stage `count` has keys in other tasks than murmur2 gives";

@@ -1,0 +1,147 @@
+//! Inputs whose keys are not in the partitions that murmur2 gives for them.
+
+use highwater_client::{Record, partition_of_key};
+use highwater_streams::{App, Topic, at};
+use highwater_streams_plan::{PLAN_KEY, Plan};
+
+use super::past::change_plan;
+use super::processes::{Process, broker_of_parent};
+use super::{Cluster, app, runs, until};
+use crate::fixture::text;
+
+const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
+
+fn counting(input: &Topic<String, String>) -> App {
+    let app = app();
+    app.stream(input).count().to(&Topic::json("out"));
+    app
+}
+
+/// Sends a key to the partition that is `shift` places behind its own, of two.
+async fn send_shifted(cluster: &Cluster, topic: &str, key: &str, shift: u32) {
+    let partition = (partition_of_key(key.as_bytes(), 2) + shift) % 2;
+    let record = Record::to(topic).partition(partition).key(key).value(key);
+    let record = record.timestamp_ms(at("10:00").as_millis());
+    cluster.producer.send(record).await.unwrap().await.unwrap();
+}
+
+async fn repartitioned(cluster: &Cluster) -> Vec<String> {
+    let stored = cluster.table("app-plan").await;
+    let plan: Plan = serde_json::from_str(&stored[PLAN_KEY]).unwrap();
+    plan.repartitioned.into_iter().collect()
+}
+
+#[tokio::test]
+async fn a_join_is_right_if_another_partitioner_has_placed_either_side() {
+    for misplaced in ["in", "rows"] {
+        let cluster = Cluster::new(2).await;
+        cluster.create("rows", 2).await;
+        for topic in ["rows", "in"] {
+            for key in KEYS {
+                send_shifted(&cluster, topic, key, u32::from(topic == misplaced)).await;
+            }
+        }
+        let app = app();
+        let rows = app.table(&text("rows"));
+        let events = app.stream(&text("in"));
+        let found = events.with_table(&rows, |_, row| row.cloned());
+        found.to(&text("out"));
+        cluster.run(app).await;
+        assert_eq!(cluster.shown("out").await, "a=a b=b c=c d=d e=e f=f");
+        assert_eq!(repartitioned(&cluster).await, [misplaced]);
+    }
+}
+
+#[tokio::test]
+async fn counts_are_right_in_a_topic_that_has_grown_before_its_first_read() {
+    let cluster = Cluster::new(2).await;
+    for key in KEYS {
+        send_shifted(&cluster, "in", key, 0).await;
+    }
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 3).await.unwrap();
+    for key in KEYS {
+        let partition = partition_of_key(key.as_bytes(), 3);
+        let record = Record::to("in").partition(partition).key(key).value(key);
+        cluster.producer.send(record).await.unwrap().await.unwrap();
+    }
+    cluster.run(counting(&text("in"))).await;
+    assert_eq!(cluster.shown("out").await, "a=2 b=2 c=2 d=2 e=2 f=2");
+}
+
+#[tokio::test]
+async fn a_bounded_run_plans_again_at_its_first_misplaced_key() {
+    let cluster = Cluster::new(2).await;
+    for shift in [0, 1] {
+        for key in KEYS {
+            send_shifted(&cluster, "in", key, shift).await;
+        }
+        cluster.run(counting(&text("in"))).await;
+        assert_eq!(repartitioned(&cluster).await.len(), shift as usize);
+    }
+    assert_eq!(cluster.shown("out").await, "a=2 b=2 c=2 d=2 e=2 f=2");
+}
+
+#[tokio::test]
+async fn all_instances_follow_the_one_that_meets_a_misplaced_key() {
+    let cluster = Cluster::new(2).await;
+    let mut instances = Vec::new();
+    for _ in 0..2 {
+        instances.push(cluster.start(counting(&text("in"))).await);
+    }
+    for instance in &mut instances {
+        until(instance, runs(1)).await;
+    }
+    send_shifted(&cluster, "in", "a", 0).await;
+    cluster.await_output("a=1").await;
+    send_shifted(&cluster, "in", "a", 1).await;
+    cluster.await_output("a=2").await;
+    for instance in &mut instances {
+        until(instance, runs(2)).await;
+    }
+    let found: u64 = instances.iter().map(|it| it.status().misplaced).sum();
+    assert!(found > 0);
+    for shift in [0, 1] {
+        send_shifted(&cluster, "in", "a", shift).await;
+    }
+    cluster.await_output("a=4").await;
+}
+
+#[tokio::test]
+async fn an_app_that_has_stored_misplaced_state_stops_unless_it_trusts_the_partitioning() {
+    let cluster = Cluster::new(2).await;
+    let trusted = text("in").trust_partitioning();
+    send_shifted(&cluster, "in", "a", 1).await;
+    cluster.run(counting(&trusted)).await;
+    assert!(repartitioned(&cluster).await.is_empty());
+
+    send_shifted(&cluster, "in", "a", 1).await;
+    let remedy = "`Topic::trust_partitioning` lets the app go on";
+    cluster.assert_refused(counting(&text("in")), remedy).await;
+    cluster.run(counting(&trusted)).await;
+    assert_eq!(cluster.shown("out").await, "a=2");
+
+    // Under a plan of an earlier version no further record is needed.
+    change_plan(&cluster, |plan| plan.version -= 1).await;
+    cluster.assert_refused(counting(&text("in")), remedy).await;
+}
+
+#[tokio::test]
+#[ignore = "the test below starts this in a process of its own"]
+async fn one_count() {
+    let Some(broker) = broker_of_parent() else {
+        return;
+    };
+    counting(&text("in")).run_to_end(&broker).await.unwrap();
+}
+
+#[tokio::test]
+async fn one_log_line_says_why_an_input_is_repartitioned() {
+    let cluster = Cluster::new(2).await;
+    for expected in [1, 0] {
+        send_shifted(&cluster, "in", "a", 1).await;
+        let log = Process::warnings("misplaced::one_count", &cluster).await;
+        let line = "in is repartitioned from now on, because the key at offset 0 of in/";
+        assert_eq!(log.matches(line).count(), expected, "{log}");
+    }
+}
