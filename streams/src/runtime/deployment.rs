@@ -9,6 +9,7 @@ use highwater_streams_plan::{self as stored, topics};
 
 use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
+use super::young_tables::{self, UnreadTable};
 use super::{
     Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, superseded,
 };
@@ -41,6 +42,8 @@ pub(super) struct Deployment {
     /// Those of them that the program does not name, but has found.
     found: BTreeSet<String>,
     pub(super) first_reads: FirstReads,
+    /// The tables of lookups that may yet turn out to be younger than their events.
+    pub(super) unread_tables: Vec<UnreadTable>,
 }
 
 impl Deployment {
@@ -111,6 +114,10 @@ impl Deployment {
         if misplaced::sample(instance, &plan, [&old, &stored], &commits).await? {
             return Ok(None);
         }
+        let mut unread = young_tables::unread_tables(&instance.graph, &stored, &existing, &commits);
+        if last.is_none() {
+            unread = young_tables::check(instance, &plan, unread).await?;
+        }
         if old.version < stored.version && old_instances::are_members(instance).await? {
             return Ok(None);
         }
@@ -129,6 +136,7 @@ impl Deployment {
         announce(instance, &plan, &existing).await;
         Ok(Some(Self {
             first_reads: note_first_reads(instance, &stored, reading, &commits).await?,
+            unread_tables: unread,
             plan: Arc::new(plan),
             stored,
             topics,

@@ -31,6 +31,7 @@ mod superseded;
 mod topic_times;
 mod watchdog;
 mod worker;
+mod young_tables;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;

@@ -16,7 +16,9 @@ use super::housekeeping::Housekeeping;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{Instance, Until, bounded, old_instances, superseded, topic_times, worker};
+use super::{
+    Instance, Until, bounded, old_instances, superseded, topic_times, worker, young_tables,
+};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -130,6 +132,7 @@ pub(super) async fn run(
         error = watchdog.until_stuck() => Err(error),
         never = publisher.run() => match never {},
         never = deletes.run() => match never {},
+        never = young_tables::watch(&session) => match never {},
         never = topic_times::follow(&session) => match never {},
     };
     if matches!(end, Ok(End::Stopped | End::TopicsChanged)) {

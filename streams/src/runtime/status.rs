@@ -92,6 +92,8 @@ pub(super) struct Board {
     pub(super) absence: Option<String>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
+    /// Sentences about a whole stage, by its name. Its first task reports them.
+    pub(super) stage_notes: BTreeMap<String, BTreeSet<String>>,
     pub(super) misplaced: Findings,
     /// The committed watermark of each task at each output.
     pub(super) output_marks: BTreeMap<Arc<str>, BTreeMap<TaskId, Published>>,
@@ -152,6 +154,10 @@ impl Board {
             .map(|(task, report)| {
                 let mut report = report.clone();
                 report.notes.extend(self.long_calls.get(task).cloned());
+                if task.partition == 0 {
+                    let of_stage = self.stage_notes.get(&report.status.stage);
+                    report.notes.extend(of_stage.into_iter().flatten().cloned());
+                }
                 report
             })
     }

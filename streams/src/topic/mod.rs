@@ -53,6 +53,7 @@ pub(crate) struct TopicSettings {
     pub(crate) follows_writers: bool,
     pub(crate) publishes_watermark: bool,
     pub(crate) is_loaded_first: bool,
+    pub(crate) starts_empty: bool,
     pub(crate) is_repartitioned: bool,
     pub(crate) checks_keys: bool,
     /// A table is written to it.
@@ -72,6 +73,7 @@ impl TopicSettings {
             follows_writers: true,
             publishes_watermark: true,
             is_loaded_first: false,
+            starts_empty: false,
             is_repartitioned: false,
             checks_keys: true,
             is_compacted: false,
@@ -239,6 +241,16 @@ impl<K: Key, V: Value> Topic<K, V> {
     /// [`Stream::with_table`](crate::Stream::with_table) then gives old events the current value.
     pub fn load_first(mut self) -> Self {
         self.settings.is_loaded_first = true;
+        self
+    }
+
+    /// States that this table really had no rows before its first record, so that it is right for
+    /// older events to find none.
+    ///
+    /// Without this or [`Topic::load_first`], an app refuses to start if the first event of a
+    /// lookup is more than a second older than the first record of a table that it has yet to read.
+    pub fn starts_empty(mut self) -> Self {
+        self.settings.starts_empty = true;
         self
     }
 

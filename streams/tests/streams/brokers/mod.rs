@@ -28,6 +28,7 @@ mod time_order;
 mod traffic;
 mod upgrades;
 mod watermarks;
+mod young_tables;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
