@@ -4,7 +4,7 @@
 //! format id: u32, big-endian | the value in postcard, or in MessagePack if its type needs that
 //! ```
 //!
-//! A note about [`nulls`] may follow MessagePack.
+//! MessagePack may come with a note about its [`nulls`].
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -15,6 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::earlier::Earlier;
+use super::outline::Outline;
 use super::{nulls, shape};
 use crate::BoxError;
 
@@ -31,6 +32,10 @@ pub(crate) struct Format<T> {
     /// A hash of the type's shape and encoding.
     pub(crate) id: u32,
     is_postcard: bool,
+    /// For a type that is too deep for postcard: the id of the values that 0.1.2 has written in it.
+    postcard_id: Option<u32>,
+    /// Values with this id may have been written as another type, since the shape lacks parts.
+    has_hidden_parts: bool,
     upgrades: Vec<Upgrade>,
     /// For each other id that was asked for, the earlier form of the type that has it.
     earlier: Mutex<BTreeMap<u32, Option<Arc<Earlier>>>>,
@@ -47,12 +52,17 @@ pub(super) fn id_of(shape: &str, is_postcard: bool) -> u32 {
 
 impl<T: Stored> Format<T> {
     pub(crate) fn new(upgrades: &[Upgrade]) -> Self {
-        let (shape, is_postcard) = shape::trace::<T>();
-        let id = id_of(&shape, is_postcard);
+        let traced = shape::trace::<T>();
+        // Postcard has no names, so it would misread a change that the shape does not show.
+        let is_postcard = traced.fits_postcard && !traced.is_too_deep;
+        let was_postcard = traced.fits_postcard && traced.is_too_deep;
+        let id = id_of(&traced.shape, is_postcard);
         let upgrades = upgrades.iter().filter(|upgrade| upgrade.to == id);
         Self {
             id,
             is_postcard,
+            postcard_id: was_postcard.then(|| id_of(&traced.shape, true)),
+            has_hidden_parts: traced.has_hidden_parts,
             upgrades: upgrades.cloned().collect(),
             earlier: Mutex::default(),
             value: PhantomData,
@@ -64,9 +74,7 @@ impl<T: Stored> Format<T> {
         if self.is_postcard {
             postcard::to_io(value, out)?;
         } else {
-            let serializer = rmp_serde::Serializer::new(&mut *out);
-            value.serialize(&mut serializer.with_struct_map().with_human_readable())?;
-            nulls::write_note(value, out)?;
+            nulls::write(value, out)?;
         }
         Ok(())
     }
@@ -75,19 +83,33 @@ impl<T: Stored> Format<T> {
         let (id, value) = bytes.split_first_chunk().ok_or("the value is cut off")?;
         let id = u32::from_be_bytes(*id);
         if id == self.id {
-            return match self.is_postcard {
-                true => Ok(postcard::from_bytes(value)?),
-                false => nulls::read(value),
-            };
+            if self.is_postcard {
+                return Ok(postcard::from_bytes(value)?);
+            }
+            return self.read_message_pack(value);
         }
-        if let Some(upgrade) = self.upgrades.iter().find(|upgrade| upgrade.from == id) {
+        if let Some(upgrade) = self.upgrades.iter().find(|upgrade| upgrade.reads(id)) {
             return self.read(&(upgrade.convert)(bytes)?);
         }
         match self.earlier(id) {
             Some(earlier) if earlier.is_postcard => Ok(earlier.read_postcard(value)?),
-            Some(_) => nulls::read(value),
+            Some(_) => self.read_message_pack(value),
             None => Err("it was written as another type, which `state_from` can convert".into()),
         }
+    }
+
+    /// Serde passes over the fields that it does not know. So where the shape cannot show that a
+    /// field was renamed or removed, this writes the value again and compares.
+    fn read_message_pack(&self, bytes: &[u8]) -> Result<T, BoxError> {
+        let value = nulls::read(bytes)?;
+        if self.has_hidden_parts {
+            let mut again = Vec::with_capacity(bytes.len());
+            nulls::write_plain(&value, &mut again)?;
+            if again != bytes {
+                check_fields(bytes, &again)?;
+            }
+        }
+        Ok(value)
     }
 
     /// Whether values with this id are of this type, or of it before it gained optional fields.
@@ -103,17 +125,37 @@ impl<T: Stored> Format<T> {
     }
 }
 
+fn check_fields(stored: &[u8], again: &[u8]) -> Result<(), BoxError> {
+    let stored: Outline = nulls::read(stored)?;
+    let again: Outline = nulls::read(again)?;
+    let Some(field) = stored.field_lost_in(&again) else {
+        return Ok(());
+    };
+    let message = format!(
+        "it has the field {field:?}, which its type no longer has. Keep the field, give a renamed \
+         one `#[serde(alias = {field:?})]`, or convert the type with `state_from`"
+    );
+    Err(message.into())
+}
+
 type Convert = dyn Fn(&[u8]) -> Result<Vec<u8>, BoxError> + Send + Sync;
 
 /// Converts stored values from one format to another when they are read.
 #[derive(Clone)]
 pub(crate) struct Upgrade {
     pub(crate) from: u32,
+    /// See [`Format::postcard_id`].
+    from_postcard: Option<u32>,
     pub(crate) to: u32,
     convert: Arc<Convert>,
 }
 
 impl Upgrade {
+    /// Whether it converts values of the format with this id.
+    pub(crate) fn reads(&self, id: u32) -> bool {
+        id == self.from || Some(id) == self.from_postcard
+    }
+
     /// The upgrades for a value, and for the containers that operators keep such values in.
     pub(crate) fn all<Old: Stored, New: Stored>(
         convert: impl Fn(Old) -> New + Send + Sync + 'static,
@@ -139,6 +181,7 @@ impl Upgrade {
         let function = Arc::clone(function);
         Self {
             from: old.id,
+            from_postcard: old.postcard_id,
             to: new.id,
             convert: Arc::new(move |bytes| {
                 let mut out = Vec::new();
@@ -235,6 +278,69 @@ mod tests {
         upgrades.extend(Upgrade::all(|old: First| old.cents.to_string()));
         let read = Format::<String>::new(&upgrades).read(&bytes);
         assert_eq!(read.unwrap(), "250");
+    }
+
+    fn reread<Old: Stored, New: Stored>(old: &Old) -> Result<New, String> {
+        let mut bytes = Vec::new();
+        format().write(old, &mut bytes).unwrap();
+        format().read(&bytes).map_err(|error| error.to_string())
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Mail {
+        mail: Option<String>,
+    }
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Email {
+        email: Option<String>,
+    }
+
+    fn mail() -> Mail {
+        Mail {
+            mail: Some("ann@example.com".to_owned()),
+        }
+    }
+
+    #[test]
+    fn a_field_that_is_renamed_in_a_flattened_struct_needs_an_alias() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct User<T> {
+            #[serde(flatten)]
+            contact: T,
+        }
+        #[derive(Serialize, Deserialize)]
+        struct Aliased {
+            #[serde(alias = "mail")]
+            email: Option<String>,
+        }
+        let old = User { contact: mail() };
+        let error = reread::<_, User<Email>>(&old).unwrap_err();
+        assert!(error.contains(r#"it has the field "mail""#), "{error}");
+        let aliased: User<Aliased> = reread(&old).unwrap();
+        assert_eq!(aliased.contact.email, old.contact.mail);
+    }
+
+    type Deep<T> = Vec<Vec<Vec<Vec<Vec<Vec<T>>>>>>;
+
+    fn deep<T>(value: T) -> Deep<T> {
+        vec![vec![vec![vec![vec![vec![value]]]]]]
+    }
+
+    #[test]
+    fn a_change_below_the_traced_depth_is_not_misread() {
+        assert_eq!(reread(&deep(3_u64)), Ok(deep(3_i64)));
+        let error = reread::<_, Deep<Email>>(&deep(mail())).unwrap_err();
+        assert!(error.contains(r#"it has the field "mail""#), "{error}");
+    }
+
+    #[test]
+    fn a_deep_value_in_postcard_is_read_and_converted() {
+        let id = id_of(&shape::trace::<Deep<u64>>().shape, true);
+        let bytes = postcard::to_extend(&deep(3_u64), id.to_be_bytes().to_vec()).unwrap();
+        assert_eq!(format::<Deep<u64>>().read(&bytes).unwrap(), deep(3));
+        let upgrades = Upgrade::all(|old: Deep<u64>| old.len());
+        assert_eq!(Format::<usize>::new(&upgrades).read(&bytes).unwrap(), 1);
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod cache;
 mod earlier;
 mod format;
 mod nulls;
+mod outline;
 pub(crate) mod parts;
 mod round_trip;
 mod shape;

@@ -4,6 +4,8 @@
 //! renaming a type keeps it. Its hash is stored with every value: a change to this file's output
 //! makes all stored state unreadable.
 
+use std::collections::BTreeSet;
+
 use serde::de::value::{Error, StrDeserializer, U32Deserializer};
 use serde::de::{self, DeserializeSeed, Deserializer, Error as _, Visitor};
 
@@ -28,15 +30,33 @@ const TEXTS: [&str; 6] = [
     "a://a",
 ];
 
-/// The shape of `T`, and whether postcard reads back all samples of it.
-pub(super) fn trace<T: Stored>() -> (String, bool) {
-    let (mut tracer, mut fits_postcard) = (Tracer::default(), true);
+/// What the samples of a type have shown.
+pub(super) struct Traced {
+    pub(super) shape: String,
+    /// Postcard reads back all samples.
+    pub(super) fits_postcard: bool,
+    /// The type has parts below [`MAX_FILLED`] options and collections, and is not just recursive.
+    pub(super) is_too_deep: bool,
+    /// The type may change without a change of its shape.
+    pub(super) has_hidden_parts: bool,
+}
+
+pub(super) fn trace<T: Stored>() -> Traced {
+    let mut tracer = Tracer::default();
+    let mut fits_postcard = true;
+    let mut has_failed = false;
     tracer.sample::<T>(|round, sample| {
+        has_failed |= sample.is_err();
         fits_postcard = fits_postcard
             && sample.is_ok_and(|sample| round_trips(&sample))
             && !round.is_some_and(has_optional_field::<T>);
     });
-    (tracer.shape, fits_postcard)
+    Traced {
+        fits_postcard,
+        is_too_deep: tracer.is_too_deep,
+        has_hidden_parts: has_failed || tracer.is_too_deep || tracer.shape.contains("any;"),
+        shape: tracer.shape,
+    }
 }
 
 /// A field of a struct: the names of all its fields, and this one's.
@@ -118,6 +138,9 @@ struct Tracer {
     /// The fields that it has met, and those that it leaves out.
     seen: Vec<Field>,
     absent: Vec<Field>,
+    /// The types of the options and collections that it is in.
+    enclosing: Vec<&'static str>,
+    is_too_deep: bool,
 }
 
 impl Tracer {
@@ -157,7 +180,13 @@ impl Tracer {
     fn collection<T>(&mut self, label: &str, visit: impl FnOnce(Items<'_>) -> T) -> T {
         let filled = self.filled;
         self.filled = filled.saturating_sub(1);
+        self.enclosing.push(std::any::type_name::<T>());
+        if self.enclosing.len() > MAX_FILLED as usize {
+            let distinct: BTreeSet<_> = self.enclosing.iter().collect();
+            self.is_too_deep |= distinct.len() == self.enclosing.len();
+        }
         let value = self.nested(label, usize::from(filled > 0), visit);
+        self.enclosing.pop();
         self.filled = filled;
         value
     }

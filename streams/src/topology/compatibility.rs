@@ -232,7 +232,7 @@ fn converts(node: &Node, from: u32, to: u32) -> bool {
         || node
             .upgrades
             .iter()
-            .any(|upgrade| (upgrade.from, upgrade.to) == (from, to))
+            .any(|upgrade| upgrade.reads(from) && upgrade.to == to)
 }
 
 fn step_state(
