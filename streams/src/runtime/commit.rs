@@ -9,9 +9,9 @@ use highwater_client::{
 };
 use highwater_streams_plan::topics;
 
-use super::deployment::{create_chosen, set_aside_topic};
+use super::deployment::create_chosen;
 use super::session::Session;
-use super::{Delivery, partition_of};
+use super::{Delivery, partition_of, set_aside};
 use crate::error::Result;
 use crate::state::Landmark;
 use crate::task::{Batch, Commit, TaskId};
@@ -109,7 +109,7 @@ impl Committer {
             .any(|it| it(&plan.app) == **topic)
         {
             admin
-                .ensure_topic(set_aside_topic(&plan.app, topic))
+                .ensure_topic(set_aside::new_topic(&plan.app, topic))
                 .await?;
         } else if !create_chosen(&admin, plan, topic).await? {
             return session.give_up_plan().await;

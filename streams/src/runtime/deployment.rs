@@ -11,7 +11,8 @@ use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
 use super::young_tables::{self, UnreadTable};
 use super::{
-    Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, superseded,
+    Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, set_aside,
+    superseded,
 };
 use crate::Start;
 use crate::error::{Error, Result};
@@ -21,7 +22,6 @@ use crate::topology::Plan;
 
 /// How long a state log keeps deletes. An older checkpoint could miss one.
 pub(super) const DELETE_RETENTION: Duration = Duration::from_hours(24);
-const SET_ASIDE_RETENTION: Duration = Duration::from_hours(7 * 24);
 /// Only closed segments are compacted or deleted.
 const SEGMENT_BYTES: u64 = 64 << 20;
 const PLAN_SEGMENT_BYTES: u64 = 1 << 20;
@@ -131,6 +131,9 @@ impl Deployment {
         // The plan does not say what is published, and the copy that stored it may have ended here.
         if stored != old || last.is_none() {
             drop_watermarks(&admin, &plan, &existing).await?;
+        }
+        if old.version < stored::VERSION {
+            set_aside::end_expiry(instance, &existing).await;
         }
         misplaced::announce(instance, &commits);
         announce(instance, &plan, &existing).await;
@@ -336,18 +339,11 @@ async fn pin_input(
     Ok(())
 }
 
-fn owned_topic(app: &str, name: &str) -> NewTopic {
+pub(super) fn owned_topic(app: &str, name: &str) -> NewTopic {
     NewTopic::new(name)
         .config("owner", app)
         .config("max.message.bytes", MAX_WRITE_BYTES)
         .config("message.timestamp.after.max.ms", i64::MAX)
-}
-
-/// The late or the dead topic.
-pub(super) fn set_aside_topic(app: &str, name: &str) -> NewTopic {
-    owned_topic(app, name)
-        .partitions(1)
-        .config("retention.ms", SET_ASIDE_RETENTION.as_millis())
 }
 
 /// The topics that the app writes: name, partitions, and how to create it if the app owns it.

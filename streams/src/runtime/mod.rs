@@ -24,6 +24,7 @@ mod published;
 mod reader;
 mod running;
 mod session;
+mod set_aside;
 mod settings;
 mod status;
 mod stores;
