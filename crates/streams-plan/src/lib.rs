@@ -176,6 +176,10 @@ pub struct Plan {
     /// them. They pass a repartition topic before any operator works by key.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub repartitioned: BTreeSet<String>,
+    /// The stateful operators of the program that the last upgrade of such operators has replaced.
+    /// `None` after a rollback to that program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_operators: Option<BTreeSet<String>>,
 }
 
 /// An upgrade after which tasks read old records once more, for the new steps alone.

@@ -1,4 +1,4 @@
-//! What an app knows of the inputs that it has or had.
+//! What an app knows of the inputs and the programs that it has or had.
 
 use std::collections::BTreeSet;
 
@@ -50,6 +50,17 @@ impl Plan {
     pub fn has_grown(&self, topic: &str, partitions: u32) -> bool {
         self.known_input(topic)
             .is_some_and(|input| input.has_grown || ![0, partitions].contains(&input.partitions))
+    }
+
+    /// The names of the stateful operators that the program has.
+    pub fn used_operators(&self) -> BTreeSet<String> {
+        let used = self.state.iter().filter(|(_, state)| state.is_used);
+        used.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Whether `next` has the stateful operators of the program that this plan's has replaced.
+    pub fn is_rolled_back_by(&self, next: &Self) -> bool {
+        self.previous_operators == Some(next.used_operators())
     }
 
     /// The newest come first.

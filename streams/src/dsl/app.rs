@@ -123,6 +123,15 @@ impl App {
         self
     }
 
+    /// States that keys of the type named `old` have the same bytes as those of the type `new`, so
+    /// that operators still find their state. Otherwise an app refuses to start with another type
+    /// of key. Give the names as that error shows them. The call can go after one start.
+    pub fn renamed_key_type(self, old: &str, new: &str) -> Self {
+        let names = (old.to_owned(), new.to_owned());
+        self.graph.lock().renamed_key_types.push(names);
+        self
+    }
+
     /// How long one call of a function may take. A longer one ends this instance with an error that
     /// names the operator, and other instances take its tasks. One minute unless set. For calls
     /// that wait for something, use [`Stream::map_async`].

@@ -29,6 +29,7 @@ pub(super) async fn check(
     if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
         check_fill(instance, plan, existing, commits).await?;
     }
+    check_rollback(instance, old, new).await?;
     check_tables(instance, old, new, commits).await?;
     if let Some(routes) = &routes {
         check_open_fills(old, routes, commits)?;
@@ -61,6 +62,23 @@ pub(super) async fn check(
         commits,
     )
     .await
+}
+
+/// An instance of the earlier program that restarts during an upgrade must not take the tasks back,
+/// because the operators that only one of the programs has would miss events.
+async fn check_rollback(instance: &Instance, old: &stored::Plan, new: &stored::Plan) -> Result<()> {
+    if !old.is_rolled_back_by(new) || members(instance).await?.is_empty() {
+        return Ok(());
+    }
+    let current = old.used_operators();
+    let earlier = new.used_operators();
+    let changed: Vec<_> = current.symmetric_difference(&earlier).cloned().collect();
+    Err(Error::Invalid(format!(
+        "an upgrade has replaced this program by one with other stateful operators ({}), which \
+         would miss events if both ran. Start the later program instead. To roll back, stop all \
+         instances first",
+        changed.join(", ")
+    )))
 }
 
 /// The events in a moved topic must go on as the program that wrote them has planned.

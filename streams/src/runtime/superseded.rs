@@ -167,7 +167,7 @@ fn note_of_absence(difference: &str) -> String {
 
 fn reason(difference: &str) -> String {
     format!(
-        "the program that started last {difference}. Start a copy of that program, or restart \
-         this one to go back"
+        "the program that started last {difference}. Start an instance of that program. To go \
+         back, stop all instances and then restart this one"
     )
 }

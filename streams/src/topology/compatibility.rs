@@ -36,6 +36,7 @@ impl Plan {
             former_inputs: self.former_inputs(old),
             before_reset: old.before_reset.clone(),
             repartitioned: old.repartitioned.clone(),
+            previous_operators: None,
         };
         new.state
             .values_mut()
@@ -44,12 +45,10 @@ impl Plan {
         for (index, stage) in self.stages.iter().enumerate() {
             for step in stage.steps.iter().filter(|step| step.node.is_keyed) {
                 let before = old.state.get(&step.node.name);
-                let state = step_state(&stage.name, step, before)?;
+                let state = step_state(&stage.name, step, before, &self.renamed_key_types)?;
                 if before.is_some_and(|it| !it.is_used) {
                     self.warnings.push(warning_of_return(&step.node));
                 }
-                let warning = before.and_then(|it| warning_of_keys(&step.node, it, &state));
-                self.warnings.extend(warning);
                 with_new_state.extend((before != Some(&state)).then_some(index));
                 new.state.insert(step.node.name.clone(), state);
             }
@@ -75,6 +74,7 @@ impl Plan {
             new.stages.push(self.describe(index, old, is_changed));
         }
         self.note_ways(&mut new);
+        new.previous_operators = previous_operators(old, &new);
         Ok(new)
     }
 
@@ -203,18 +203,51 @@ fn warning_of_return(node: &Node) -> String {
     )
 }
 
-/// No refusal, since a key keeps its bytes when it goes from `u32` to `u64`, for example.
-fn warning_of_keys(
-    node: &Node,
-    old: &stored::StepState,
-    new: &stored::StepState,
-) -> Option<String> {
-    let (old, new) = old.other_key_type(new)?;
-    Some(format!(
-        "step `{}` had keys of type `{old}` and has `{new}`, so it finds only the old entries \
-         whose keys have the same bytes. Under another name it begins with empty state",
-        node.name
-    ))
+fn previous_operators(old: &stored::Plan, new: &stored::Plan) -> Option<BTreeSet<String>> {
+    let before = old.used_operators();
+    if before == new.used_operators() {
+        return old.previous_operators.clone();
+    }
+    if old.stages.is_empty() || old.is_rolled_back_by(new) {
+        return None;
+    }
+    Some(before)
+}
+
+/// Whether each key of the type named `old` has the same bytes as its equal of the type `new`.
+fn keeps_keys(old: &str, new: &str, renamed: &[(String, String)]) -> bool {
+    let is_renamed = |(from, to): &(String, String)| {
+        // An operator may store a key together with a window or a sequence number.
+        keeps_bytes(&old.replace(from, to), new)
+    };
+    keeps_bytes(old, new) || renamed.iter().any(is_renamed)
+}
+
+/// Whether the two names differ at most in wider integers.
+fn keeps_bytes(old: &str, new: &str) -> bool {
+    let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
+    let mut parts = old.split(is_separator).zip(new.split(is_separator));
+    old.matches(is_separator).eq(new.matches(is_separator))
+        && parts.all(|(old, new)| old == new || is_wider_integer(old, new))
+}
+
+/// Keys are written as text, so an integer keeps its bytes in any type that can hold it.
+fn is_wider_integer(old: &str, new: &str) -> bool {
+    let value_bits = |name: &str| {
+        let (sign, width) = name.split_at_checked(1)?;
+        let width = match width {
+            "size" => usize::BITS,
+            width => width.parse().ok()?,
+        };
+        match sign {
+            "u" => Some(width),
+            "i" => width.checked_sub(1),
+            _ => None,
+        }
+    };
+    let loses_sign = old.starts_with('i') && new.starts_with('u');
+    let bits = value_bits(old).zip(value_bits(new));
+    !loses_sign && bits.is_some_and(|(old, new)| old <= new)
 }
 
 /// In any order: moved topics are planned earlier once they exist.
@@ -239,6 +272,7 @@ fn step_state(
     stage: &str,
     step: &PlannedStep,
     before: Option<&stored::StepState>,
+    renamed_key_types: &[(String, String)],
 ) -> Result<stored::StepState> {
     let mut empty = match &step.node.work {
         Work::Step(build) => Some(build(&Setup::new(step, &Store::default()))?),
@@ -251,7 +285,8 @@ fn step_state(
         definition: step.node.definition.clone(),
         ..stored::StepState::default()
     });
-    if let Some(conflict) = conflict(stage, step, &stores, &state) {
+    let conflict = conflict(stage, step, &stores, &state, renamed_key_types);
+    if let Some(conflict) = conflict {
         let name = &step.node.name;
         return Err(Error::Incompatible(format!(
             "step `{name}` {conflict}. Under another name the step begins with empty state"
@@ -276,9 +311,13 @@ fn conflict(
     step: &PlannedStep,
     stores: &[&mut dyn Persist],
     old: &stored::StepState,
+    renamed_key_types: &[(String, String)],
 ) -> Option<String> {
     let node = &step.node;
     let reads = |store: &dyn Persist, old| converts(node, old, store.format()) || store.reads(old);
+    let key_types = stores.iter().map(|store| store.key_type());
+    let mut key_types = old.key_types.iter().zip(key_types);
+    let other_keys = key_types.find(|(old, new)| !keeps_keys(old, new, renamed_key_types));
     let mut stores = old.formats.iter().zip(stores);
     if old.definition != node.definition && !begins_to_sort(node, old) {
         Some(format!(
@@ -289,6 +328,11 @@ fn conflict(
         Some(format!(
             "has its state in stage `{}` and would run in `{stage}`",
             old.stage
+        ))
+    } else if let Some((old, new)) = other_keys {
+        Some(format!(
+            "had keys of type `{old}` and has `{new}`, so it would not find its state. If the keys \
+             have the same bytes, say so with `App::renamed_key_type({old:?}, {new:?})`"
         ))
     } else if !stores.all(|(known, own)| known.iter().all(|old| reads(&**own, *old))) {
         let remedy = "Convert each that it has ever stored with a `.state_from(|old: Old| ..)`";
@@ -304,24 +348,52 @@ mod tests {
     use crate::runtime::Settings;
     use crate::{App, Key, Topic};
 
-    /// The next stored plan of a count by `key`, and the warnings.
-    fn upgrade<K: Key>(old: &stored::Plan, key: fn(&String) -> K) -> (stored::Plan, Vec<String>) {
-        let app = App::new("app");
+    /// The next stored plan of a count by `key`.
+    fn upgrade<K: Key>(old: &stored::Plan, key: fn(&String) -> K) -> Result<stored::Plan> {
+        upgrade_app(App::new("app"), old, key)
+    }
+
+    fn upgrade_app<K: Key>(
+        app: App,
+        old: &stored::Plan,
+        key: fn(&String) -> K,
+    ) -> Result<stored::Plan> {
         let events = app.stream(&Topic::<String, _>::text("in"));
         events.key_by(key).count().to(&Topic::json("out"));
-        let (topics, tolerance) = ([("in".into(), 1)].into(), Settings::new("app").tolerance);
-        let mut plan = Plan::new("app", &app.take_graph(), &topics, old, tolerance).unwrap();
-        (plan.succeed(old).unwrap(), plan.warnings)
+        let topics = [("in".into(), 1)].into();
+        let tolerance = Settings::new("app").tolerance;
+        Plan::new("app", &app.take_graph(), &topics, old, tolerance)?.succeed(old)
     }
 
     #[test]
-    fn another_type_of_key_gets_one_warning() {
-        let (old, warnings) = upgrade(&stored::Plan::default(), String::clone);
-        assert!(warnings.is_empty());
+    fn another_type_of_key_is_refused() {
+        let old = upgrade(&stored::Plan::default(), String::clone).unwrap();
         let pair = |word: &String| (word.len(), Some(word.clone()));
-        let (new, warnings) = upgrade(&old, pair);
+        let error = upgrade(&old, pair).unwrap_err().to_string();
         let expected = "had keys of type `String` and has `(usize, Option<String>)`";
-        assert!(warnings.concat().contains(expected), "{warnings:?}");
-        assert!(upgrade(&new, pair).1.is_empty());
+        assert!(error.contains(expected), "{error}");
+    }
+
+    #[test]
+    fn a_key_type_may_change_if_the_program_says_that_it_keeps_its_bytes() {
+        let old = upgrade(&stored::Plan::default(), |_| 1_u64).unwrap();
+        let app = App::new("app").renamed_key_type("u64", "String");
+        let new = upgrade_app(app, &old, String::clone).unwrap();
+        upgrade(&new, String::clone).unwrap();
+    }
+
+    #[test]
+    fn an_integer_key_may_become_wider_only() {
+        let old = upgrade(&stored::Plan::default(), |_| (1_u32, true)).unwrap();
+        upgrade(&old, |_| (1_u64, true)).unwrap();
+        upgrade(&old, |_| (1_i64, true)).unwrap();
+        for (old, new) in [
+            ("u64", "u32"),
+            ("u32", "i32"),
+            ("i8", "u64"),
+            ("u8", "(u8, u8)"),
+        ] {
+            assert!(!keeps_bytes(old, new), "{old} {new}");
+        }
     }
 }

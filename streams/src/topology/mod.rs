@@ -48,6 +48,8 @@ pub(crate) struct Graph {
     pub(crate) everywhere: Vec<WholeTopic>,
     /// Mistakes in the program, which are reported when the app starts.
     pub(crate) problems: Vec<String>,
+    /// The old and the new name of each type whose keys have kept their bytes.
+    pub(crate) renamed_key_types: Vec<(String, String)>,
 }
 
 /// A table that each copy keeps of all partitions of a topic.

@@ -161,6 +161,26 @@ async fn an_old_copy_does_not_read_past_a_new_step_while_the_new_copy_is_away() 
 }
 
 #[tokio::test]
+async fn an_old_instance_that_restarts_during_an_upgrade_is_refused() {
+    let cluster = Cluster::new(1).await;
+    cluster.run(counts(false)).await;
+    let mut new = cluster.start(counts(true)).await;
+    until(&mut new, runs(1)).await;
+    let reason = "other stateful operators (added)";
+    cluster.assert_refused(counts(false), reason).await;
+    cluster.send(&["a"]).await;
+    cluster.await_output("a=1").await;
+    new.stop().await.unwrap();
+    assert_eq!(cluster.shown("added").await, "a=1");
+
+    // A rollback, after which the upgrade may roll out again.
+    let mut old = cluster.start(counts(false)).await;
+    until(&mut old, runs(1)).await;
+    let mut new = cluster.start(counts(true)).await;
+    until(&mut new, runs(1)).await;
+}
+
+#[tokio::test]
 async fn an_old_copy_does_not_replace_the_plan_of_a_new_step_when_an_input_grows() {
     let cluster = Cluster::new(1).await;
     let mut old = cluster.start(counts(false)).await;
@@ -317,12 +337,21 @@ async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_oth
     let moved = app();
     let events = moved.stream(&text("in")).key_by(String::clone);
     events.count().to(&Topic::json("out"));
-    let numbered = app();
-    let events = numbered.stream(&Topic::<u64, _>::text("in"));
-    events.count().to(&Topic::json("out"));
+    let counted = |app: App, is_wide: bool| {
+        if is_wide {
+            app.stream(&Topic::<u64, String>::text("in")).count();
+        } else {
+            app.stream(&Topic::<u32, String>::text("in")).count();
+        }
+        app
+    };
     for (old, new, note) in [
         (counts(true), counts(false), "lacks the step `added`"),
-        (counts(false), numbered, "another type of key in `count`"),
+        (
+            counted(app(), false),
+            counted(app(), true),
+            "another type of key in `count`",
+        ),
         (counts(false), moved, "through app-count-moved"),
     ] {
         let cluster = Cluster::new(1).await;
