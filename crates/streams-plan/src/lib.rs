@@ -17,11 +17,13 @@ pub mod order;
 mod past;
 pub mod pattern;
 pub mod progress;
+mod reread;
 pub mod state_log;
 mod version;
 mod way;
 
 pub use deletes::{expired_deletes_warning, first_read_key};
+pub use reread::RereadRange;
 pub use version::{UNFINISHED, VERSION};
 pub use way::Way;
 
@@ -180,6 +182,9 @@ pub struct Plan {
     /// `None` after a rollback to that program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_operators: Option<BTreeSet<String>>,
+    /// What the last reset, and each restore since, has made the app read again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rereads: Vec<RereadRange>,
 }
 
 /// An upgrade after which tasks read old records once more, for the new steps alone.

@@ -11,7 +11,7 @@ use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
 use super::young_tables::{self, UnreadTable};
 use super::{
-    Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, set_aside,
+    Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, rereads, set_aside,
     superseded,
 };
 use crate::Start;
@@ -110,7 +110,14 @@ impl Deployment {
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
         stored.former_inputs.retain(exists);
         leftovers::check(instance, &plan, [&old, &stored], &existing, &commits).await?;
-        locate_inputs(instance, &plan, (&old, &mut stored), &existing, &commits).await?;
+        locate_inputs(
+            instance,
+            &mut plan,
+            (&old, &mut stored),
+            &existing,
+            &commits,
+        )
+        .await?;
         if misplaced::sample(instance, &plan, [&old, &stored], &commits).await? {
             return Ok(None);
         }
@@ -160,10 +167,10 @@ impl Deployment {
     }
 }
 
-/// Notes in the new plan where the app begins in each input.
+/// Notes in the new plan where the app begins in each input, and what it reads a second time.
 async fn locate_inputs(
     instance: &Instance,
-    plan: &Plan,
+    plan: &mut Plan,
     (old, new): (&stored::Plan, &mut stored::Plan),
     existing: &Catalog,
     commits: &GroupCommits,
@@ -177,6 +184,10 @@ async fn locate_inputs(
             input.former_watermarks_ms = task_watermarks(commits, &input.topic);
         }
     }
+    if old.stages.is_empty() {
+        new.rereads = rereads::after_reset(instance, new, existing, commits).await?;
+    }
+    plan.rereads.clone_from(&new.rereads);
     Ok(())
 }
 

@@ -22,6 +22,7 @@ mod old_instances;
 mod plan_topic;
 mod published;
 mod reader;
+mod rereads;
 mod running;
 mod session;
 mod set_aside;

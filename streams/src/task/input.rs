@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_client::partition_of_key;
 use highwater_proto::batch::{Record, Records};
+use highwater_streams_plan::{RereadRange, headers};
 
 use self::bounds::Following;
 use self::fetching::Fetching;
@@ -83,6 +84,8 @@ pub(crate) struct Input {
     pub(super) opened_at: Progress,
     /// The partition and the number of partitions, if a step relies on where the keys are.
     placement: Option<(u32, u32)>,
+    /// The ranges of this partition in which replayed copies are skipped.
+    rereads: Vec<RereadRange>,
     to_json: Option<ToJson>,
     fetch: Option<(FetchFor, Arc<Host>)>,
     fetching: Option<Fetching>,
@@ -133,6 +136,8 @@ impl Input {
         let timing = Timing::open(plan, reading, store, progress, now)?;
         let wait = topic.time.max_delay.unwrap_or(plan.straggler_wait);
         let neighbours = &planned.neighbours;
+        let rereads = plan.rereads.iter();
+        let rereads = rereads.filter(|range| range.is_of(&topic.name, opening.id.partition));
         Ok(Self {
             topic: Arc::clone(&topic.name),
             position: progress.offset,
@@ -153,6 +158,7 @@ impl Input {
             opened_at: committed,
             placement: (is_checked && planned.partitions > 1 && opening.fill().is_none())
                 .then_some((opening.id.partition, planned.partitions)),
+            rereads: rereads.cloned().collect(),
             to_json: reading.to_json,
             fetch: reading.fetch.clone().zip(Some(Arc::clone(opening.host))),
             fetching: None,
@@ -289,7 +295,9 @@ impl Input {
         let Some((record, decoded)) = &mut self.head else {
             return Ok(());
         };
-        *decoded = if self.keeps_state
+        *decoded = if self.rereads.iter().any(|it| is_repeated_copy(it, record)) {
+            Decoded::Skipped
+        } else if self.keeps_state
             && let Err(cause) = check_state_key(record.key.as_deref())
         {
             Decoded::Unreadable(cause)
@@ -345,6 +353,14 @@ impl Input {
         let checked = self.placement.zip(record.key.as_deref());
         checked.is_some_and(|((own, partitions), key)| partition_of_key(key, partitions) != own)
     }
+}
+
+/// Whether a replay has made this copy of a record that the app has read again since.
+fn is_repeated_copy(range: &RereadRange, record: &Record) -> bool {
+    let mut own = record.headers.iter();
+    let mark = own.find(|header| header.key == headers::REPLAYED);
+    let mark = mark.and_then(|header| header.value);
+    mark.is_some_and(|mark| range.has_copy_and_original(record.offset.0, &mark))
 }
 
 #[inline]

@@ -37,6 +37,7 @@ impl Plan {
             before_reset: old.before_reset.clone(),
             repartitioned: old.repartitioned.clone(),
             previous_operators: None,
+            rereads: old.rereads.clone(),
         };
         new.state
             .values_mut()

@@ -45,6 +45,8 @@ pub(crate) struct Plan {
     pub(crate) straggler_wait: Duration,
     /// What the program's author should know about it, or about this upgrade.
     pub(crate) warnings: Vec<String>,
+    /// See [`stored::Plan::rereads`].
+    pub(crate) rereads: Vec<stored::RereadRange>,
     /// See [`Graph::renamed_key_types`].
     pub(super) renamed_key_types: Vec<(String, String)>,
 }
@@ -137,6 +139,7 @@ impl Plan {
             patience: PATIENCE,
             straggler_wait: STRAGGLER_WAIT,
             warnings: Vec::new(),
+            rereads: Vec::new(),
             renamed_key_types: graph.renamed_key_types.clone(),
         };
         plan.add_outputs(&placed, existing);

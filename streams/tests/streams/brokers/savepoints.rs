@@ -224,16 +224,35 @@ async fn no_savepoint_is_made_while_a_replay_runs() {
 }
 
 #[tokio::test]
-async fn a_restore_warns_of_a_copy_whose_original_the_app_reads_again() {
+async fn a_record_and_its_copy_count_once_after_a_restore() {
     let cluster = cluster_with_dead_records().await;
     let saved = Savepoint::make(&cluster).await;
-    replay(&cluster).await;
     cluster.send(&["early"]).await;
     cluster.run(counting(true)).await;
-    assert!(!warns(&cluster, &saved.line("restore")).await);
-    cluster.run(counting(true)).await;
     replay(&cluster).await;
-    assert!(warns(&cluster, &saved.line("restore")).await);
+    assert!(!warns(&cluster, &saved.line("restore")).await);
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=3 late=2");
+}
+
+#[tokio::test]
+async fn a_record_and_its_copy_count_once_after_a_reset() {
+    for fails_again in [false, true] {
+        let cluster = cluster_with_dead_records().await;
+        replay(&cluster).await;
+        assert!(!warns(&cluster, "app reset app --to earliest").await);
+        cluster.run(counting(fails_again)).await;
+        replay(&cluster).await;
+        assert_eq!(counts(&cluster).await, "early=2 late=2");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_counts_after_a_reset_that_passes_over_its_original() {
+    let cluster = cluster_with_dead_records().await;
+    replay(&cluster).await;
+    reset(&cluster, "1").await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
 }
 
 #[tokio::test]

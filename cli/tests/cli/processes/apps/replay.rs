@@ -400,7 +400,7 @@ async fn a_replay_leaves_what_a_reset_has_read_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_a_reset_passes_over_is_replayed_and_the_next_reset_warns_of_its_copy() {
+async fn a_record_that_a_reset_passes_over_is_replayed_and_counts_once_after_the_next_reset() {
     let stage = Stage::with(&["in"]).await;
     stage.send("in", &["a=1", "a=!10"]).await;
     stage.run(true, adds).await;
@@ -410,10 +410,9 @@ async fn a_record_that_a_reset_passes_over_is_replayed_and_the_next_reset_warns_
     stage.replay([1, 0, 0], &[]).await;
     stage.run(false, adds).await;
     assert_eq!(stage.output().await, "all=10");
-    for (to, warns) in [("latest", false), ("earliest", true)] {
-        let (_, told) = stage.ask(&format!("app reset app --to {to}"));
-        assert_eq!(told.contains("processes the record twice"), warns, "{told}");
-    }
+    stage.ask("app reset app --to earliest");
+    stage.run(false, adds).await;
+    assert_eq!(stage.output().await, "all=11");
 }
 
 #[tokio::test(flavor = "multi_thread")]

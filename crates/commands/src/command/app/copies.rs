@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use highwater_client::{Client, ConsumedRecord, Error, Isolation, StartOffset};
-use highwater_streams_plan::headers;
+use highwater_streams_plan::{Plan, headers};
 
 use super::rows::{self, Place};
 use crate::dead_record::{Origin, header};
@@ -46,9 +46,11 @@ impl Found {
 pub(super) struct Copies(BTreeMap<(Place, u64), Found>);
 
 impl Copies {
+    /// Leaves out the copies that the app skips under `plan`.
     pub(super) async fn find(
         &mut self,
         client: &Client,
+        plan: &Plan,
         origin: &Origin,
         from: u64,
     ) -> Result<&Found, Error> {
@@ -61,7 +63,16 @@ impl Copies {
         let mut reader = rows::reader(client, &place, from, Isolation::Committed).await?;
         let mut marks = BTreeSet::new();
         while let Some(record) = reader.next_until_end().await? {
-            marks.extend(header(&record, headers::REPLAYED).map(|it| (it, digest(&record))));
+            let Some(mark) = header(&record, headers::REPLAYED) else {
+                continue;
+            };
+            let is_skipped = plan.rereads.iter().any(|range| {
+                range.is_of(&origin.topic, origin.partition)
+                    && range.has_copy_and_original(record.offset, mark.as_bytes())
+            });
+            if !is_skipped {
+                marks.insert((mark, digest(&record)));
+            }
         }
         let start = admin.find_offset(&place.0, place.1, StartOffset::Earliest);
         let is_trimmed = start.await?.offset.0 > from;

@@ -414,7 +414,8 @@ impl Replay<'_> {
         let Some(from) = from.min().filter(|_| may_have_copy) else {
             return Ok(Admission::Send(letter));
         };
-        let found = self.copies.find(self.client, origin, from).await?;
+        let found = self.copies.find(self.client, &self.plan, origin, from);
+        let found = found.await?;
         let is_hidden = found.is_trimmed || earlier.is_unmarked(record.offset);
         Ok(if found.has_copy_of(record, origin) {
             Admission::Repeated

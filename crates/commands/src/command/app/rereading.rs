@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use highwater_client::{Admin, ConsumedRecord, Error, TopicDescription};
 use highwater_proto::CollectTree as _;
-use highwater_streams_plan::{PLAN_KEY, Plan};
+use highwater_streams_plan::{PLAN_KEY, Plan, RereadRange};
 use serde::{Deserialize, Serialize};
 
 use super::stored::StoredApp;
@@ -16,6 +16,33 @@ pub(super) const REREADINGS_KEY: &str = "rereadings";
 
 /// The id of an input, and the offset at which each of its partitions is read again.
 pub(super) type Reread = (String, Vec<u64>);
+
+/// The ranges of a restore, in which the app skips the copies that earlier replays have made.
+pub(super) async fn reread_ranges(
+    admin: &Admin,
+    plan: &Plan,
+    inputs: &BTreeMap<String, Reread>,
+) -> Result<Vec<RereadRange>, Error> {
+    let mut ranges = Vec::new();
+    for (topic, (_, starts)) in inputs {
+        let configs = admin.topic(topic).await?.configs;
+        if !plan.skips_copies_in(topic, configs.get("cleanup.policy")) {
+            continue;
+        }
+        for (partition, &start) in (0..).zip(starts) {
+            let end = admin.high_watermark(topic, partition).await?.0;
+            if start < end {
+                ranges.push(RereadRange {
+                    topic: topic.clone(),
+                    partition,
+                    start,
+                    end,
+                });
+            }
+        }
+    }
+    Ok(ranges)
+}
 
 /// What one reset or restore has made the app read again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

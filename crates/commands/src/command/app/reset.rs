@@ -62,13 +62,17 @@ struct Change {
 }
 
 impl Change {
+    /// The app skips a copy whose original it reads again, if the copy names that original.
     async fn warn_of_copies(&self, admin: &Admin, warnings: &mut Warnings<'_>) {
+        if !self.has_events {
+            return;
+        }
         // A reset needs no permission on the replay's group.
-        if self.has_events && (Progress::read(admin, &self.app).await).is_ok_and(|it| it.has_copies)
-        {
+        let progress = Progress::read(admin, &self.app).await;
+        if progress.is_ok_and(|it| it.has_copies && it.is_unmarked(0)) {
             warnings.note(
-                "warning: a replay has appended copies of dead records to the input. Where the app \
-                 reads both a record and its copy again, it processes the record twice",
+                "warning: a replay of 0.1.1 may have appended copies of dead records to the input. \
+                 Where the app reads both a record and such a copy, it processes the record twice",
             );
         }
     }
@@ -87,8 +91,6 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     reset(&client, &change.app, &change.starts, &change.left)
         .await
         .map_err(|error| explain(&what, &error).remedy("run the command again"))?;
-    // A replay may have committed until the reset began.
-    change.warn_of_copies(&client.admin(), &mut warnings).await;
     let starts = change.starts;
     let mut table = Table::new(["TOPIC", "PARTITION", "OFFSET"]);
     for start in &starts {

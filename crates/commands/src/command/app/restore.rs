@@ -15,7 +15,7 @@ use highwater_streams_plan::{
 use serde_json::json;
 
 use super::app_topics::existing_topics;
-use super::rereading::{REREADINGS_KEY, Reread, Rereading};
+use super::rereading::{REREADINGS_KEY, Reread, Rereading, reread_ranges};
 use super::rescale::Rescaling;
 use super::reset::{discard_state, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
@@ -103,8 +103,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         .producer()
         .max_batch_bytes(highwater_streams_plan::MAX_WRITE_BYTES);
     let producer = producer.override_owner().build().map_err(failure)?;
-    let cleared = clear(&client, &producer, app.as_ref(), &head, inputs).await;
+    let cleared = clear(&client, &producer, app.as_ref(), &head, inputs.clone()).await;
     cleared.map_err(failure)?;
+    let rereads = reread_ranges(&client.admin(), &head.plan, &inputs).await;
+    let rereads = rereads.map_err(failure)?;
     // A replay may have committed until the restore began.
     warn_of_dead_records(&client.admin(), app.as_ref(), &head, &mut warnings).await;
     for misplaced in [true, false].into_iter().skip(usize::from(!has_misplaced)) {
@@ -122,6 +124,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         let last = rescaling.finish(&mut head);
         send(&producer, last).await.map_err(failure)?;
     }
+    head.plan.rereads.extend(rereads);
     finish(&client, &producer, &head).await.map_err(failure)?;
     context.answer(
         || format!("restored app {}\n", head.app),

@@ -51,12 +51,16 @@ impl SavedDead {
         Ok([&self.rereadings[..], &[undone]].concat())
     }
 
-    /// Whether an input may have the copy of a record that is not dead in the saved state: it has
-    /// failed later, or before a reset or restore that made the app read it again.
+    /// Whether an input may have the copy of a record that the saved state has processed. That
+    /// takes a reset or a restore which made the app read the record again. The app skips the copy
+    /// of a record that it has yet to read, unless the copy does not name its original.
     pub(super) async fn may_double(&self, admin: &Admin, app: &StoredApp) -> bool {
         // A restore that needs the progress fails when it sets it.
         let progress = Progress::read(admin, app).await.unwrap_or_default();
-        progress.has_copies && (progress.next() > self.end_in(app) || !self.rereadings.is_empty())
+        let has_later_failures = progress.next() > self.end_in(app);
+        let may_not_be_skipped = !Rereading::all(app).is_empty() || progress.is_unmarked(0);
+        progress.has_copies
+            && (!self.rereadings.is_empty() || (has_later_failures && may_not_be_skipped))
     }
 
     /// Whether records waited for a replay that went with their topic.
