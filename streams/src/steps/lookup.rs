@@ -66,6 +66,9 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
         {
             row = None;
         }
+        if let Some(former) = self.old_rows.row_for(pass.store, &event)? {
+            row = former.as_ref();
+        }
         let result = pass.attempt(&event, || Ok((self.combine)(value, row)))?;
         Ok(result.flatten().map(|result| event.with(result)))
     }
@@ -74,8 +77,7 @@ impl<K: Key, V: Value, R: Value + Stored, W: Value> Lookup<K, V, R, W> {
 impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for Lookup<K, V, R, W> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let events = pass.take(0);
-        let mut changes = pass.take(1);
-        self.old_rows.rewind(pass, &mut self.rows, &mut changes)?;
+        let changes = pass.take(1);
         let mut out = Vec::with_capacity(events.len());
         self.sorter.admit_both(pass, events, changes)?;
         while let Some(side) = self.sorter.next_side(pass)? {
@@ -84,6 +86,7 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for Lookup<K, 
                 Side::Left(event) => out.extend(self.look_up(pass, event)?),
             }
         }
+        self.old_rows.forget(pass)?;
         pass.put(RESULTS, out);
         Ok(())
     }

@@ -1,15 +1,14 @@
 //! Reads the state that operators kept under plans of version 1, before they had sorters.
 //!
-//! Each type here empties its stores in the task's first pass, so the first commit converts them.
-//! The stores keep their places among an operator's caches, because the plan lists formats by place.
-
-use std::collections::hash_map::Entry;
+//! Waiting events and the times of deletes leave their stores in the task's first pass, so the
+//! first commit converts them. The stores keep their places among an operator's caches, because the
+//! plan lists formats by place.
 
 use super::held::Held;
 use crate::error::Result;
-use crate::state::{Cache, HashMap, Persist};
+use crate::state::{Cache, HashMap, Persist, Store};
 use crate::task::{Event, Pass, Setup};
-use crate::time::{OrderKey, Position, order_at};
+use crate::time::{OrderKey, Position, Timers, order_at};
 use crate::{Key, Stored, Time};
 
 /// The stream time of an old event is its event time, and it precedes the new events of that time.
@@ -97,14 +96,19 @@ impl<K: Key> OldDeletes<K> {
 }
 
 /// The former rows of a lookup's table, which it kept for older events on their way.
+///
+/// They are used as they are until no such event can come. As changes in the sorter they could
+/// overwrite a later result of an aggregate or a join, which may have an earlier stream time.
 pub(super) struct OldRows<K, R> {
     /// All former rows of a key, with the times at which they were replaced.
     lists: Cache<K, Vec<Time>, Vec<Option<R>>>,
     /// A later form with an entry for each, by sequence number and key.
     rows: Cache<(u64, K), Time, Option<R>>,
-    listed: Vec<K>,
-    /// In descending order of their times and sequence numbers.
-    ids: Vec<(Time, u64, K)>,
+    /// When each row of a key was replaced, in ascending order, with its index in the list or its
+    /// sequence number.
+    replaced: HashMap<K, Vec<(Time, u64)>>,
+    /// The keys, by the times of their last replacements.
+    timers: Timers<K>,
 }
 
 impl<K: Key, R: Stored> OldRows<K, R> {
@@ -112,51 +116,65 @@ impl<K: Key, R: Stored> OldRows<K, R> {
         let mut old = Self {
             lists: Cache::new(setup, 1),
             rows: Cache::paired(setup, 2),
-            listed: Vec::new(),
-            ids: Vec::new(),
+            replaced: HashMap::default(),
+            timers: Timers::new(),
         };
-        old.lists.scan(setup.store, |key, _| old.listed.push(key))?;
-        old.rows.scan(setup.store, |(sequence, key), time| {
-            old.ids.push((time, sequence, key));
+        old.lists.scan(setup.store, |key, times| {
+            let numbered = times.into_iter().zip(0..);
+            old.replaced.insert(key, numbered.collect());
         })?;
-        old.ids
-            .sort_unstable_by_key(|(time, sequence, _)| std::cmp::Reverse((*time, *sequence)));
+        old.rows.scan(setup.store, |(sequence, key), time| {
+            old.replaced.entry(key).or_default().push((time, sequence));
+        })?;
+        for (key, replaced) in &mut old.replaced {
+            replaced.sort_unstable();
+            let last = replaced.last().map_or(Time::MIN, |(time, _)| *time);
+            old.timers.add(last, key.clone());
+        }
         Ok(old)
     }
 
-    /// Makes each key's oldest row the current one, and adds the later rows to `changes`.
-    pub(super) fn rewind(
+    /// What the table had for the key of an event at its time, if that has been replaced since.
+    #[inline]
+    pub(super) fn row_for<V>(
         &mut self,
-        pass: &Pass<'_>,
-        current: &mut Cache<K, (), R>,
-        changes: &mut Vec<Event<K, Option<R>>>,
-    ) -> Result<()> {
-        if pass.fill.is_some() || (self.listed.is_empty() && self.ids.is_empty()) {
-            return Ok(());
+        store: &Store,
+        event: &Event<K, V>,
+    ) -> Result<Option<&Option<R>>> {
+        let Some(replaced) = self.replaced.get(&event.key) else {
+            return Ok(None);
+        };
+        let time = event.time.max(event.stream_time());
+        let index = replaced.partition_point(|(until, _)| *until <= time);
+        let Some((_, sequence)) = replaced.get(index) else {
+            return Ok(None);
+        };
+        if let Some((_, list)) = self.lists.get(store, &event.key)? {
+            return Ok(list.get(index));
         }
-        let mut former: HashMap<K, Vec<(Time, Option<R>)>> = HashMap::default();
-        while let Some(key) = self.listed.pop() {
-            let (times, rows) = self
-                .lists
-                .replace(pass.store, &key, None)?
-                .unwrap_or_default();
-            former.insert(key, times.into_iter().zip(rows).collect());
+        let entry = self.rows.get(store, &(*sequence, event.key.clone()))?;
+        Ok(entry.map(|(_, row)| row))
+    }
+
+    /// Drops the rows that no event needs any more. The sorter must have held the bounds back.
+    pub(super) fn forget(&mut self, pass: &mut Pass<'_>) -> Result<()> {
+        let mut until = Time::MAX;
+        if pass.step().waits.sorts() {
+            until = Time::from_millis(pass.mark().frontier.time_ms) - pass.step().disorder;
         }
-        while let Some((_, sequence, key)) = self.ids.pop() {
-            let id = (sequence, key);
-            let row = self.rows.replace(pass.store, &id, None)?;
-            match former.entry(id.1) {
-                Entry::Occupied(rows) => rows.into_mut().extend(row),
-                Entry::Vacant(free) => free.insert(Vec::new()).extend(row),
+        while self.timers.next_due().is_some_and(|due| due <= until)
+            && pass.fill.is_none()
+            && pass.may_fire()
+            && let Some((_, _, key)) = self.timers.pop(until)
+        {
+            let replaced = self.replaced.remove(&key).unwrap_or_default();
+            if self.lists.get(pass.store, &key)?.is_some() {
+                self.lists.replace(pass.store, &key, None)?;
+                continue;
             }
-        }
-        for (key, rows) in former {
-            pass.host.beat();
-            for (index, (replaced_at, row)) in rows.into_iter().enumerate().rev() {
-                let later = current.replace(pass.store, &key, row.map(|row| ((), row)))?;
-                let later = later.map(|((), row)| row);
-                let order = old_order(replaced_at, index as u64);
-                changes.push(Event::computed(key.clone(), later, replaced_at, order));
+            for (_, sequence) in replaced {
+                let id = (sequence, key.clone());
+                self.rows.replace(pass.store, &id, None)?;
             }
         }
         Ok(())

@@ -76,6 +76,8 @@ pub(crate) struct Input {
     pub(super) is_aligned: bool,
     /// It goes before other inputs whatever the times.
     pub(super) goes_first: bool,
+    /// It is the repartition topic of a table, and a later operator sorts its changes.
+    has_sorted_changes: bool,
     /// The task's watermark depends on it.
     pub(super) counts: bool,
     pub(super) source: Box<dyn Source>,
@@ -151,6 +153,7 @@ impl Input {
                 || !neighbours.for_watermark.is_empty(),
             is_aligned: counts || needs.order,
             goes_first: planned.goes_first,
+            has_sorted_changes: reading.is_table && reading.moved_format.is_some() && needs.order,
             counts,
             source: (reading.source)(&Setup::new(planned, store)),
             reached: (timing.reached(), now.elapsed),

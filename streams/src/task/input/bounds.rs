@@ -59,7 +59,9 @@ impl Input {
     /// The position of the event that comes next.
     #[inline]
     pub(in crate::task) fn position_of(&self, record: &Record, time: Time, now: Now) -> Position {
-        if self.goes_first {
+        // A change that an earlier program has repartitioned without an order key must keep its
+        // place in the log. Its time may be older than that of the change which it replaces.
+        if self.goes_first || self.has_sorted_changes {
             return AT_ONCE;
         }
         let Timing::Partition(partition) = &self.timing else {

@@ -7,7 +7,9 @@ use highwater_streams::aggregate::{count, sum};
 use highwater_streams::{
     Aggregate, App, Pattern, Retract, Session, Time, Topic, Tumbling, Within, at,
 };
+use highwater_streams_plan::envelope::Envelope;
 use highwater_streams_plan::{PLAN_KEY, Plan};
+use serde::Serialize;
 
 use super::{Cluster, app, until};
 use crate::fixture::{minutes, text};
@@ -96,37 +98,75 @@ async fn state_of_version_1_is_read() {
     );
 }
 
-#[tokio::test]
-async fn the_replaced_rows_of_a_lookup_are_read_from_one_entry() {
-    let looking_up = || {
-        let app = app();
-        let events = app.stream(&text("in")).key_by(String::clone);
-        let found = events.with_table(&app.table(&text("rows")), |_, row| row.cloned());
-        found.to(&text("out"));
-        app
-    };
+/// Both the events and the table pass a repartition topic.
+fn looking_up() -> App {
+    let app = app();
+    let events = app.stream(&text("in")).key_by(String::clone);
+    let rows = app.table(&text("rows").repartition());
+    let found = events.with_table(&rows, |_, row| row.cloned());
+    found.to(&text("out"));
+    app
+}
+
+/// A cluster in which the lookup has run without any record, and its plan.
+async fn cluster_with_lookup() -> (Cluster, Plan) {
     let cluster = Cluster::new(1).await;
     cluster.create("rows", 1).await;
-    cluster.send_to("rows", "k", "new", at("10:05")).await;
-    let mut copy = cluster.start(looking_up()).await;
-    until(&mut copy, |status| status.summary.records == 1).await;
-    copy.stop().await.unwrap();
+    cluster.catch_up(looking_up()).await;
+    let plan = serde_json::from_str(&cluster.table("app-plan").await[PLAN_KEY]).unwrap();
+    (cluster, plan)
+}
 
-    let plan = &cluster.table("app-plan").await[PLAN_KEY];
-    let plan: Plan = serde_json::from_str(plan).unwrap();
-    let format = plan.state["with_table"].formats[1].first().unwrap();
-    let mut entry = postcard::to_stdvec(&vec![at("10:05")]).unwrap();
-    entry.extend(format.to_be_bytes());
-    entry.extend(postcard::to_stdvec(&vec![Some("old")]).unwrap());
-    let entry = Record::to("app-with_table-state")
-        .key("with_table/1/k")
-        .value(&entry);
+/// Writes to a topic of the app a value in a format, with what precedes it there.
+async fn write_value(
+    cluster: &Cluster,
+    record: Record<'_>,
+    head: impl Serialize,
+    format: u32,
+    value: impl Serialize,
+) {
+    let mut bytes = postcard::to_stdvec(&head).unwrap();
+    bytes.extend(format.to_be_bytes());
+    bytes.extend(postcard::to_stdvec(&value).unwrap());
     let producer = cluster.client.producer().override_owner().build().unwrap();
-    producer.send(entry).await.unwrap().await.unwrap();
+    let sent = producer.send(record.value(&bytes)).await.unwrap();
+    sent.await.unwrap();
+}
 
-    cluster.send_to("in", "any", "k", at("10:00")).await;
+#[tokio::test]
+async fn the_replaced_rows_of_a_lookup_are_read_from_one_entry_and_then_dropped() {
+    const KEY: &str = "with_table/1/k";
+    let (cluster, plan) = cluster_with_lookup().await;
+    let format = *plan.state["with_table"].formats[1].first().unwrap();
+    let entry = Record::to("app-with_table-state").key(KEY);
+    let replaced_at = vec![at("10:05")];
+    write_value(&cluster, entry, replaced_at, format, vec![Some("old")]).await;
+    cluster.send_to("rows", "k", "new", at("10:00")).await;
+    for (time, expected) in [("10:00", "k=old"), ("10:06", "k=new")] {
+        cluster.send_to("in", "any", "k", at(time)).await;
+        cluster.catch_up(looking_up()).await;
+        assert_eq!(cluster.shown("out").await, expected);
+    }
+    let state = cluster.table("app-with_table-state").await;
+    assert!(!state.contains_key(KEY));
+}
+
+#[tokio::test]
+async fn repartitioned_changes_without_order_keys_keep_the_order_of_their_log() {
+    let (cluster, plan) = cluster_with_lookup().await;
+    let mut inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
+    let input = inputs.find(|it| it.is_table && it.moved_format.is_some());
+    let input = input.unwrap();
+    let format = input.moved_format.unwrap();
+    for (row, time) in [("first", "10:05"), ("last", "10:00")] {
+        let time_ms = at(time).as_millis();
+        let change = Record::to(&input.topic).key("k");
+        let envelope = Envelope::Event { time_ms };
+        write_value(&cluster, change, envelope, format, Some(row)).await;
+    }
+    cluster.send_to("in", "any", "k", at("10:10")).await;
     cluster.run(looking_up()).await;
-    assert_eq!(cluster.shown("out").await, "k=old");
+    assert_eq!(cluster.shown("out").await, "k=last");
 }
 
 /// A sum of floats as 0.1.1 keeps it, without its terms.
