@@ -1,4 +1,4 @@
-//! A `run_to_end` after another, over partitions that have come differently far.
+//! A bounded run after another, over partitions that have come differently far.
 
 use highwater_client::partition_of_key;
 use highwater_streams::{App, Stream, Topic, Tumbling, at};
@@ -15,16 +15,16 @@ async fn send(cluster: &Cluster, partition: u32, value: &str, times: &[&str]) {
 }
 
 /// An app whose steps get the events under their values as keys.
-fn program(input: &Topic<String, String>, build: fn(Stream<String, String>)) -> App {
+fn program(build: fn(Stream<String, String>)) -> App {
     let app = app();
-    build(app.stream(input).key_by(String::clone));
+    build(app.stream(&patient("in")).key_by(String::clone));
     app
 }
 
 #[tokio::test]
 async fn the_next_events_of_a_slower_partition_are_not_late() {
     let totals = || {
-        program(&patient("in"), |events| {
+        program(|events| {
             let minutely = events.window(Tumbling::of(minutes(1))).count();
             let all = minutely.key_by(|_| "all".to_owned());
             let windows = all.window(Tumbling::of(minutes(2)));
@@ -37,7 +37,7 @@ async fn the_next_events_of_a_slower_partition_are_not_late() {
         let cluster = Cluster::new(2).await;
         send(&cluster, 0, "a", &["10:00", "10:30"]).await;
         send(&cluster, 1, "a", slower).await;
-        cluster.run(totals()).await;
+        cluster.catch_up(totals()).await;
         send(&cluster, 1, "a", &["10:10", "10:40"]).await;
         assert_eq!(cluster.run(totals()).await.late, 0);
         let expected = format!("all={}", 4 + slower.len());
@@ -48,7 +48,7 @@ async fn the_next_events_of_a_slower_partition_are_not_late() {
 #[tokio::test]
 async fn a_duplicate_in_a_slower_partition_is_dropped_in_the_next_run() {
     let distinct = || {
-        program(&patient("in"), |events| {
+        program(|events| {
             let distinct = events.deduplicate(minutes(5));
             distinct.count().to(&Topic::json("out"));
         })
@@ -57,24 +57,56 @@ async fn a_duplicate_in_a_slower_partition_is_dropped_in_the_next_run() {
     send(&cluster, 0, "a", &["10:00"]).await;
     send(&cluster, 0, "b", &["10:30"]).await;
     send(&cluster, 1, "c", &["10:01"]).await;
-    cluster.run(distinct()).await;
+    cluster.catch_up(distinct()).await;
     send(&cluster, 1, "a", &["10:02"]).await;
     cluster.run(distinct()).await;
     assert_eq!(cluster.shown("out").await, "a=1 b=1 c=1");
 }
 
 #[tokio::test]
-async fn rows_expire_beside_an_empty_partition_only_if_that_may_be_idle() {
-    let idling = patient("in").idle_after(minutes(1));
-    for (input, expected) in [(patient("in"), "new=1 old=1"), (idling, "new=1")] {
-        let cluster = Cluster::new(2).await;
-        send(&cluster, 0, "old", &["10:00"]).await;
-        send(&cluster, 0, "new", &["10:30"]).await;
-        let counts = program(&input, |events| {
+async fn rows_expire_beside_an_empty_partition_but_not_beyond_the_last_event() {
+    let cluster = Cluster::new(2).await;
+    send(&cluster, 0, "old", &["10:00"]).await;
+    send(&cluster, 0, "new", &["10:30"]).await;
+    let counts = || {
+        program(|events| {
             let counts = events.count().expire_after(minutes(5));
             counts.to(&Topic::json("out"));
-        });
-        cluster.run(counts).await;
-        assert_eq!(cluster.shown("out").await, expected);
+        })
+    };
+    cluster.catch_up(counts()).await;
+    assert_eq!(cluster.shown("out").await, "new=1");
+    cluster.run(counts()).await;
+    assert_eq!(cluster.shown("out").await, "new=1");
+}
+
+fn hourly() -> App {
+    program(|events| {
+        let counts = events.window(Tumbling::of(minutes(60))).count();
+        counts.map(|window| window.value).to(&Topic::json("out"));
+    })
+}
+
+#[tokio::test]
+async fn a_window_over_two_runs_of_catch_up_has_one_result() {
+    let cluster = Cluster::new(2).await;
+    for times in [&["10:00"][..], &["10:30", "11:00"]] {
+        send(&cluster, 0, "a", times).await;
+        send(&cluster, 1, "a", times).await;
+        cluster.catch_up(hourly()).await;
     }
+    assert_eq!(cluster.shown("out").await, "a=4");
+    assert_eq!(cluster.records("out").await.len(), 1);
+}
+
+#[tokio::test]
+async fn an_event_for_a_window_that_run_to_end_has_closed_stops_the_next_run() {
+    let cluster = Cluster::new(2).await;
+    send(&cluster, 0, "a", &["10:00"]).await;
+    cluster.run(hourly()).await;
+    send(&cluster, 0, "a", &["10:30"]).await;
+    cluster.assert_refused(hourly(), "`App::catch_up`").await;
+    let summary = cluster.run(hourly().allow_late_after_end()).await;
+    assert_eq!(summary.late, 1);
+    assert_eq!(cluster.records("out").await.len(), 1);
 }

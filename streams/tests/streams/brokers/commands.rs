@@ -192,7 +192,7 @@ async fn a_restore_does_without_a_deleted_input_only_if_a_pattern_has_matched_it
 }
 
 /// Starts a copy that stands still before it joins the group, until `meanwhile` has ended.
-async fn joining_after(
+pub(super) async fn joining_after(
     cluster: &Cluster,
     app: App,
     meanwhile: impl Future<Output = ()>,

@@ -282,7 +282,7 @@ async fn keys_that_a_lookup_does_not_find_bring_the_commit_forward() {
 }
 
 #[tokio::test]
-async fn the_rows_that_a_lookup_keeps_for_a_backlog_are_not_one_entry() {
+async fn the_changes_that_wait_before_a_lookup_are_not_one_entry() {
     // So large that a commit comes while they are kept.
     const ROW_BYTES: usize = 256 << 10;
     let (cluster, app) = (Cluster::new(2).await, app());
@@ -308,7 +308,8 @@ async fn the_rows_that_a_lookup_keeps_for_a_backlog_are_not_one_entry() {
     let out = cluster.records("out").await;
     let out = BTreeSet::from_iter(out.iter().map(|record| pair(record).1));
     assert_eq!(Vec::from_iter(out), ["90", "95"]);
+    // A block has the value of a change and a copy of its record.
     for record in cluster.records("app-with_table-state").await {
-        assert!(record.value.map_or(0, |value| value.len()) < 2 * ROW_BYTES);
+        assert!(record.value.map_or(0, |value| value.len()) < 3 * ROW_BYTES);
     }
 }

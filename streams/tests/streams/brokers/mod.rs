@@ -7,6 +7,7 @@ mod commands;
 mod compaction;
 mod copies;
 mod delivery;
+mod determinism;
 mod disk;
 mod failures;
 mod fills;
@@ -16,8 +17,10 @@ mod kills;
 mod many_tasks;
 mod misplaced;
 mod network;
+mod old_instances;
 mod past;
 mod processes;
+mod released_state;
 mod replays;
 mod rescaling;
 mod routes;
@@ -190,6 +193,10 @@ impl Cluster {
         in_time(app.run_to_end(self.brokers[0].address()))
             .await
             .unwrap()
+    }
+
+    async fn catch_up(&self, app: App) -> Summary {
+        in_time(app.catch_up_on(&self.client)).await.unwrap()
     }
 
     async fn assert_refused(&self, app: App, expected: &str) {

@@ -158,3 +158,42 @@ async fn a_longer_grace_opens_no_window_again_in_other_tasks() {
     let summary = minutely(minutes(60)).run_to_end_on(&cluster.client);
     assert_eq!(summary.await.unwrap().late, 1);
 }
+
+/// Sorts by time, and then concatenates the values and the partitions of their records.
+fn sorting() -> App {
+    let app = app();
+    let events = app.stream(&patient("in").disorder(minutes(10)));
+    let sorted = events.sort_by_time();
+    let placed = sorted.map_with_metadata(|_, value, metadata| {
+        format!("{value}{}", metadata.place().unwrap().partition)
+    });
+    placed.reduce(|all, one| all + &one).to(&Topic::text("out"));
+    app
+}
+
+/// Two tasks hold the events, and have released the first of each block.
+#[tokio::test]
+async fn held_events_go_to_the_tasks_of_their_keys_with_their_places() {
+    for tasks in [1, 3] {
+        let cluster = Cluster::new(2).await;
+        let send = async |value, time| {
+            for key in ["a", "b", "d"] {
+                cluster.send_to("in", key, value, at(time)).await;
+            }
+        };
+        send("w", "10:00").await;
+        send("y", "10:05").await;
+        cluster.catch_up(sorting()).await;
+        send("z", "10:11").await;
+        cluster.catch_up(sorting()).await;
+        assert_eq!(cluster.shown("out").await, "a=w0 b=w0 d=w1");
+
+        let saved = Savepoint::make(&cluster).await;
+        let restore = format!("{} --tasks {tasks}", saved.line("restore"));
+        command(&cluster, &restore).await;
+        send("x", "10:03").await;
+        cluster.run(sorting()).await;
+        let expected = "a=w0x0y0z0 b=w0x0y0z0 d=w1x1y1z1";
+        assert_eq!(cluster.shown("out").await, expected);
+    }
+}

@@ -44,20 +44,40 @@ impl Savepoint {
         format!("app {verb} app {}/file", self.0.path().display())
     }
 
+    /// A savepoint with these lines and their checksum.
+    pub(super) fn of_lines(lines: Vec<String>) -> Self {
+        let saved = Self(tempfile::tempdir().unwrap());
+        saved.write(lines);
+        saved
+    }
+
+    /// Its lines before the checksum.
+    fn lines(&self) -> Vec<String> {
+        let text = std::fs::read_to_string(self.0.path().join("file")).unwrap();
+        let mut lines: Vec<_> = text.lines().map(String::from).collect();
+        lines.pop();
+        lines
+    }
+
+    fn write(&self, mut lines: Vec<String>) {
+        let crc32 = checksum(CrcAlgorithm::Crc32IsoHdlc, lines.concat().as_bytes());
+        lines.push(json!({ "crc32": crc32 }).to_string());
+        std::fs::write(self.0.path().join("file"), lines.join("\n") + "\n").unwrap();
+    }
+
+    pub(super) fn head(&self) -> Value {
+        serde_json::from_str(&self.lines()[0]).unwrap()
+    }
+
     /// Takes a field out of its head.
     fn remove(&self, fields: &[&str]) {
-        let path = self.0.path().join("file");
-        let text = std::fs::read_to_string(&path).unwrap();
-        let mut lines = Vec::from_iter(text.lines().map(String::from));
-        let mut head: Value = serde_json::from_str(&lines[0]).unwrap();
+        let mut lines = self.lines();
+        let mut head = self.head();
         let (last, outer) = fields.split_last().unwrap();
         let outer = outer.iter().fold(&mut head, |it, field| &mut it[field]);
         outer.as_object_mut().unwrap().remove(*last);
         lines[0] = head.to_string();
-        lines.pop();
-        let crc32 = checksum(CrcAlgorithm::Crc32IsoHdlc, lines.concat().as_bytes());
-        lines.push(json!({ "crc32": crc32 }).to_string());
-        std::fs::write(path, lines.join("\n") + "\n").unwrap();
+        self.write(lines);
     }
 }
 

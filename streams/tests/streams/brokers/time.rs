@@ -33,9 +33,12 @@ async fn old_events_wait_for_the_end_and_the_watermark_survives_a_restart() {
     let mut copy = cluster.start(words_per_second()).await;
     cluster.await_output("a=1").await;
     let is_still = |task: &TaskStatus| {
-        task.held_by
-            .as_ref()
-            .is_some_and(|hold| hold.reason == HoldReason::NoRecentEvents)
+        let is_explained = match task.held_by.as_ref().map(|hold| &hold.reason) {
+            Some(HoldReason::NoRecentEvents) => task.stage == "read.in",
+            Some(HoldReason::Upstream { .. }) => task.stage == "window",
+            _ => false,
+        };
+        is_explained && task.watermark_ms == Some(at("10:00:59").as_millis())
     };
     until(&mut copy, |status: &Status| {
         status.tasks.iter().all(is_still)
