@@ -81,7 +81,7 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
     /// Whether an event passes, which is then noted.
     fn admits(&mut self, pass: &mut Pass<'_>, event: &Event<K, V>) -> Result<bool> {
         let span = self.expiry.time_to_live;
-        let watermark = pass.watermark_of(event);
+        let watermark = pass.own_watermark(event).max(pass.closed());
         if pass.own_watermark(event) < watermark && event.time < watermark {
             // The event that it repeats may be forgotten already.
             pass.count_straggler();

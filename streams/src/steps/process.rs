@@ -260,8 +260,11 @@ impl<K: Key, V: Value + Stored, P: Process<K, V>> Processor<K, V, P> {
             let due = Due::timer(timers.next_due());
             match self.sorter.next_or_timer(pass, due)? {
                 Some(Next::Event(event)) => {
-                    pass.check_not_ended(event.time, pass.own_watermark(&event))?;
-                    let watermark = pass.watermark_of(&event);
+                    let mut watermark = pass.own_watermark(&event);
+                    pass.check_not_ended(event.time, watermark)?;
+                    if event.order.position.by_clock {
+                        watermark = pass.closed();
+                    }
                     self.call(pass, event.map(|_, value| Cause::Event(value)), watermark)?;
                 }
                 Some(Next::Timer(fired)) => {

@@ -130,10 +130,11 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> AsOf<K, V, R, W> {
                 on_time.push(event);
                 continue;
             }
+            let mut watermark = pass.own_watermark(&event);
             if !is_late {
                 pass.count_straggler();
+                watermark = pass.closed();
             }
-            let watermark = pass.watermark_of(&event);
             pass.late(LATE, event, LateReason::HistoryExpired, watermark)?;
         }
         Ok(on_time)

@@ -35,12 +35,6 @@ impl Pass<'_> {
         event.stream_time() - self.step().disorder
     }
 
-    /// The watermark that an event meets. Only for a straggler is that not its own.
-    #[inline]
-    pub(crate) fn watermark_of<K, V>(&self, event: &Event<K, V>) -> Time {
-        self.own_watermark(event).max(self.closed())
-    }
-
     /// The time before which results are closed to an event: its own watermark less the grace
     /// period. If the operator has closed more than that, the event is a straggler.
     #[inline]
