@@ -217,8 +217,9 @@ impl Input {
         self.backlog_end = self.backlog_end.min(self.received);
     }
 
+    /// The first end stays, because the records beyond it may have been discarded.
     pub(super) fn end_at(&mut self, offset: u64) {
-        self.end = offset;
+        self.end = self.end.min(offset);
     }
 
     /// Whether a bounded run or a fill has yet to read it to its end.
