@@ -453,7 +453,7 @@ impl Task {
     /// The store has applied the last commit. For `evict` see [`Persist::committed`].
     pub(crate) fn committed(&mut self, evict: f64) {
         self.caches().for_each(|cache| cache.committed(evict));
-        self.sorters().for_each(HeldEvents::committed);
+        self.sorters().for_each(|sorter| sorter.committed(evict));
         for (input, sealed) in self.inputs.iter().zip(&self.sealed.inputs) {
             let quarantine = &mut self.effects.quarantine;
             quarantine.committed(&input.topic, sealed.offset);

@@ -30,8 +30,9 @@ const LOADED_BYTES: usize = 16 << 20;
 pub(crate) trait HeldEvents {
     /// Writes the newly held events to the changelog, and deletes the blocks that are used up.
     fn flush(&mut self, log: &mut StateLog, sources: &Sources<'_>) -> Result<()>;
-    /// The store has applied everything that was flushed.
-    fn committed(&mut self);
+    /// The store has applied everything that was flushed. If `evict` is 1, as in the test driver,
+    /// only the blocks in use stay in memory.
+    fn committed(&mut self, evict: f64);
     /// An estimate of what the next flush writes.
     fn unwritten_bytes(&self) -> usize;
 }
@@ -191,9 +192,10 @@ impl<K: Key, L: Stored, R: Stored> HeldEvents for Sorter<K, L, R> {
         })
     }
 
-    fn committed(&mut self) {
-        self.left.committed(LOADED_BYTES);
-        self.right.committed(LOADED_BYTES);
+    fn committed(&mut self, evict: f64) {
+        let limit = if evict < 1.0 { LOADED_BYTES } else { 0 };
+        self.left.committed(limit);
+        self.right.committed(limit);
     }
 
     fn unwritten_bytes(&self) -> usize {

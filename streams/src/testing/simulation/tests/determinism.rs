@@ -28,6 +28,17 @@ use crate::error::catch_panic;
 /// Joins of joins can have so many results that a run would take minutes.
 const MAX_EVENTS_PER_STEP: usize = 400;
 
+/// The runs of each program, with their numbers of instances.
+const RUNS: [(Mode, usize); 7] = [
+    (Mode::Backlog, 1),
+    (Mode::Backlog, 5),
+    (Mode::Live, 1),
+    (Mode::Live, 5),
+    (Mode::Killed, 1),
+    (Mode::Killed, 5),
+    (Mode::CaughtUp, 1),
+];
+
 struct Case {
     seed: u64,
     program: Program,
@@ -40,7 +51,7 @@ impl Case {
         let mut random = StdRng::seed_from_u64(seed);
         let kind = pick(&mut random, &InputKind::ALL);
         loop {
-            let program = Program::random(&mut random);
+            let program = Program::random(&mut random, kind == InputKind::Wild);
             let input = Input::random(&mut random, &program, kind);
             if let Some(expected) = oracle::expected(&program, &input.records, MAX_EVENTS_PER_STEP)
             {
@@ -57,20 +68,27 @@ impl Case {
     /// Describes the first run that breaks the promise.
     fn check(&self) -> Result<(), String> {
         let mut random = StdRng::seed_from_u64(self.seed);
-        for mode in [Mode::Backlog, Mode::Live, Mode::Killed] {
-            for instances in [1, 5] {
-                let run = || self.run(mode, instances, random.random());
-                if let Err(fault) = catch_panic(run).flatten() {
-                    let Self { seed, program, .. } = self;
-                    let kind = self.input.kind;
-                    return Err(format!(
-                        "HIGHWATER_SEED={seed}: {kind:?} input, {mode:?}, {instances} instances: \
-                         {fault}\n{program}"
-                    ));
-                }
+        for (mode, instances) in RUNS {
+            let run = || self.run(mode, instances, random.random());
+            if let Err(fault) = catch_panic(run).flatten() {
+                let Self { seed, program, .. } = self;
+                let kind = self.input.kind;
+                return Err(format!(
+                    "HIGHWATER_SEED={seed}: {kind:?} input, {mode:?}, {instances} instances: \
+                     {fault}\n{program}"
+                ));
             }
         }
         Ok(())
+    }
+
+    fn may_have_stragglers(&self, mode: Mode) -> bool {
+        match mode {
+            Mode::Backlog => false,
+            Mode::Live | Mode::Killed => self.input.kind == InputKind::Wild,
+            // A bounded run does not wait for delayed records.
+            Mode::CaughtUp => true,
+        }
     }
 
     fn run(&self, mode: Mode, instances: usize, seed: u64) -> Result<(), String> {
@@ -80,7 +98,7 @@ impl Case {
             .run(&self.input)
             .map_err(|error| error.to_string())?;
         let stragglers = cluster.simulation.stragglers();
-        if stragglers > 0 && self.input.kind == InputKind::Wild && mode != Mode::Backlog {
+        if stragglers > 0 && self.may_have_stragglers(mode) {
             return Ok(());
         }
         let outcome = Outcome::read(&self.program, &mut cluster.simulation);

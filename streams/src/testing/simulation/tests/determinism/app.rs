@@ -75,13 +75,16 @@ struct Builder<'a> {
 impl Builder<'_> {
     fn topic(&self, index: usize) -> Topic<u32, i64> {
         let settings = self.program.topics[index];
-        let topic = Topic::json(TOPICS[index])
+        let mut topic = Topic::json(TOPICS[index])
             .partitions(settings.partitions)
             .disorder(duration(settings.disorder_ms));
-        match settings.max_delay_ms {
-            Some(delay_ms) => topic.max_delay(duration(delay_ms)),
-            None => topic,
+        if let Some(delay_ms) = settings.max_delay_ms {
+            topic = topic.max_delay(duration(delay_ms));
         }
+        if let Some(span_ms) = settings.idle_after_ms {
+            topic = topic.idle_after(duration(span_ms));
+        }
+        topic
     }
 
     fn stream(&mut self, index: usize, step: &Step) -> Events {

@@ -28,6 +28,8 @@ pub(super) enum Mode {
     Live,
     /// Live, and instances lose what they have not committed.
     Killed,
+    /// `catch_up` runs a few times while the records are written.
+    CaughtUp,
 }
 
 #[derive(Default)]
@@ -79,12 +81,14 @@ impl Cluster {
     }
 
     pub(super) fn run(&mut self, input: &Input) -> Result<()> {
-        if self.mode == Mode::Backlog {
-            let age_ms = pick(&mut self.random, &[0, 3_600_000]);
-            self.advance_clock(input.last_written_ms() - START_MS + age_ms);
-            self.write(&input.records);
-        } else {
-            self.run_while_written(&input.records)?;
+        match self.mode {
+            Mode::Backlog => {
+                let age_ms = pick(&mut self.random, &[0, 3_600_000]);
+                self.advance_clock(input.last_written_ms() - START_MS + age_ms);
+                self.write(&input.records);
+            }
+            Mode::Live | Mode::Killed => self.run_while_written(&input.records)?,
+            Mode::CaughtUp => self.catch_up_while_written(&input.records)?,
         }
         let turns = if self.mode == Mode::Backlog { 40 } else { 10 };
         for _ in 0..self.random.random_range(0..turns) {
@@ -97,7 +101,7 @@ impl Cluster {
         if input.is_closed && self.random.random() {
             return self.wait_for_results();
         }
-        self.run_to_end()
+        self.run_bounded(true)
     }
 
     fn run_while_written(&mut self, mut unwritten: &[Record]) -> Result<()> {
@@ -112,6 +116,19 @@ impl Cluster {
             let count = unwritten.partition_point(|record| record.written_ms <= now_ms);
             self.write(unwritten.split_off(..count).unwrap());
             self.turn()?;
+        }
+        Ok(())
+    }
+
+    fn catch_up_while_written(&mut self, mut unwritten: &[Record]) -> Result<()> {
+        while !unwritten.is_empty() {
+            let count = self.random.random_range(1..=unwritten.len());
+            let records = unwritten.split_off(..count).unwrap();
+            let pause_ms = records[count - 1].written_ms - self.simulation.now.wall.as_millis();
+            self.advance_clock(pause_ms.max(0));
+            self.write(records);
+            self.run_bounded(false)?;
+            self.kill_all()?;
         }
         Ok(())
     }
@@ -131,11 +148,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// The instances become the workers of one process, which all die together.
-    fn run_to_end(&mut self) -> Result<()> {
+    /// `run_to_end` if it `drains`, and otherwise `catch_up`. The instances become the workers of
+    /// one process, and so die together.
+    fn run_bounded(&mut self, drains: bool) -> Result<()> {
         let mut kills_left = if self.mode == Mode::Killed { 3 } else { 0 };
         for _ in 0..MAX_TURNS {
-            if !self.simulation.end_complete_inputs(true) {
+            if !self.simulation.end_complete_inputs(drains) {
                 return Ok(());
             }
             self.simulation.share_progress();
@@ -145,9 +163,7 @@ impl Cluster {
             }
             if kills_left > 0 && self.random.random_ratio(1, 8) {
                 kills_left -= 1;
-                for instance in 0..self.instances.len() {
-                    self.kill(instance)?;
-                }
+                self.kill_all()?;
             }
             self.tick();
         }
@@ -297,6 +313,10 @@ impl Cluster {
         for (index, commit) in std::mem::take(&mut self.instances[instance].in_flight) {
             self.simulation.tasks[index].commit(commit, &mut self.simulation.topics);
         }
+    }
+
+    fn kill_all(&mut self) -> Result<()> {
+        (0..self.instances.len()).try_for_each(|instance| self.kill(instance))
     }
 
     /// The instance's open transaction may still become durable. Its tasks then start again.

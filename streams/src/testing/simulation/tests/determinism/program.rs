@@ -187,6 +187,7 @@ pub(super) struct TopicSettings {
     pub(super) partitions: u32,
     pub(super) disorder_ms: i64,
     pub(super) max_delay_ms: Option<i64>,
+    pub(super) idle_after_ms: Option<i64>,
 }
 
 pub(super) struct Program {
@@ -196,12 +197,14 @@ pub(super) struct Program {
 }
 
 impl Program {
-    pub(super) fn random(random: &mut StdRng) -> Self {
+    /// Only if it `may_idle` do topics have `idle_after`, which can make a delayed record late.
+    pub(super) fn random(random: &mut StdRng, may_idle: bool) -> Self {
         let usual_partitions = random.random_range(1..=3);
         let topics = TOPICS.map(|_| TopicSettings {
             partitions: usual_partitions + u32::from(random.random_ratio(1, 6)),
             disorder_ms: pick(random, &[0, 0, 200, 1000]),
             max_delay_ms: pick(random, &[None, None, None, None, Some(1500)]),
+            idle_after_ms: Some(1000).filter(|_| may_idle && random.random_ratio(1, 3)),
         });
         let mut program = Self {
             topics,
