@@ -20,7 +20,7 @@ use super::{MAX_BATCH_BYTES, Opening, Progress, Setup};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
 use crate::host::Host;
-use crate::time::{Mark, Now, OrderKey};
+use crate::time::{Mark, Now, OrderKey, STRAGGLER_WAIT};
 use crate::topology::{FetchFor, Reading, ToJson};
 
 /// An input asks for more batches while it holds less than this.
@@ -136,7 +136,8 @@ impl Input {
         let needs = planned.needs;
         let is_checked = needs.placed_keys && reading.moved_format.is_none() && topic.checks_keys;
         let timing = Timing::open(plan, reading, store, progress, now)?;
-        let wait = topic.time.max_delay.unwrap_or(plan.straggler_wait);
+        let wait = topic.time.max_delay.unwrap_or(STRAGGLER_WAIT);
+        let wait = wait.min(plan.max_straggler_wait);
         let neighbours = &planned.neighbours;
         let rereads = plan.rereads.iter();
         let rereads = rereads.filter(|range| range.is_of(&topic.name, opening.id.partition));

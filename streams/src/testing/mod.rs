@@ -40,7 +40,9 @@ pub fn at(time: &str) -> Time {
 ///
 /// The clock shows the time of the newest event sent, unless it is [set](TestDriver::set_clock).
 /// Time passes only when the test says so. Everything but sending and crashing also commits.
-/// Events that are sent between two commits are processed in their order, as in a backlog.
+/// Events that are sent between two commits are processed in their order, as in a backlog. A
+/// commit does not wait for quiet partitions, so an older event that is sent after it is a
+/// [straggler](TestDriver::stragglers).
 ///
 /// # Panics
 /// The methods panic with the app's error where a running app would end with it.
@@ -98,6 +100,8 @@ impl TestDriver {
     }
 
     /// Starts over with watermarks that only [`TestInput::watermark`] moves, and events do not.
+    /// An operator that depends on order then takes events as they are sent, and may count them as
+    /// [stragglers](TestDriver::stragglers).
     #[must_use]
     pub fn manual_watermarks(mut self) -> Self {
         for node in &mut self.graph.nodes {
@@ -251,7 +255,7 @@ impl TestDriver {
                 let mut plan = or_panic(plan);
                 // No time passes while the driver works, so no input can wait for another.
                 plan.patience = Duration::ZERO;
-                plan.straggler_wait = Duration::ZERO;
+                plan.max_straggler_wait = Duration::ZERO;
                 let now = Now {
                     wall: Time::from_millis(0),
                     elapsed: Duration::ZERO,
@@ -340,7 +344,12 @@ impl<K: Key, V: Value> TestInput<'_, K, V> {
                 let record = simulation.append(batch);
                 graph.update_everywhere(name, partition, record, on_unreadable)?;
             }
-            simulation.work()
+            if graph.inputs().any(|topic| topic.time.is_manual) {
+                // Events have no stream times that could order them.
+                simulation.work_without_waiting()
+            } else {
+                simulation.work()
+            }
         });
     }
 

@@ -202,6 +202,13 @@ impl Simulation {
         Ok(())
     }
 
+    /// The same, and the events that wait for quiet partitions are released.
+    pub(super) fn work_without_waiting(&mut self) -> Result<()> {
+        self.work()?;
+        self.share_progress();
+        self.work()
+    }
+
     /// Tells each task how far the others have read.
     fn share_progress(&mut self) {
         let mut newest = Newest::default();
@@ -226,9 +233,7 @@ impl Simulation {
 
     /// Lets each task work and commit once, and returns whether any had something to commit.
     fn commit(&mut self, announce: Announce) -> Result<bool> {
-        self.work()?;
-        self.share_progress();
-        self.work()?;
+        self.work_without_waiting()?;
         self.seal(announce)
     }
 

@@ -13,7 +13,7 @@ use super::{Graph, Node, Reading, Waits, ordering};
 use crate::Time;
 use crate::error::{Error, Result};
 use crate::task::{Limits, Progress, TaskId, Tolerance};
-use crate::time::{Neighbours, Position, STRAGGLER_WAIT, TopicTime};
+use crate::time::{Neighbours, Position, TopicTime};
 use crate::topic::pattern;
 
 /// How long a task waits for a slower input that does not advance.
@@ -41,8 +41,8 @@ pub(crate) struct Plan {
     /// That of the last fill.
     pub(crate) epoch: u64,
     pub(crate) patience: Duration,
-    /// See [`STRAGGLER_WAIT`].
-    pub(crate) straggler_wait: Duration,
+    /// Limits how long a frontier waits beside a quiet partition. Only the test driver has a limit.
+    pub(crate) max_straggler_wait: Duration,
     /// What the program's author should know about it, or about this upgrade.
     pub(crate) warnings: Vec<String>,
     /// See [`stored::Plan::rereads`].
@@ -137,7 +137,7 @@ impl Plan {
             fills: fills::continued(&nodes, old),
             epoch: 0,
             patience: PATIENCE,
-            straggler_wait: STRAGGLER_WAIT,
+            max_straggler_wait: Duration::MAX,
             warnings: Vec::new(),
             rereads: Vec::new(),
             renamed_key_types: graph.renamed_key_types.clone(),

@@ -115,8 +115,10 @@ impl Input {
 
     /// Tells the input how far the app has read in the topics that it meets.
     pub(crate) fn others_reached(&mut self, others: Around, now: Now) {
-        if let Timing::Partition(time) = &mut self.timing {
+        if !self.is_moved() {
             self.following.sightings.note(others.frontier, now.elapsed);
+        }
+        if let Timing::Partition(time) = &mut self.timing {
             time.others_reached(others.stream_time, now);
         }
     }
@@ -148,9 +150,6 @@ impl Input {
 
     /// The leader, asked at `asked`, reported this high watermark.
     pub(crate) fn confirm_end(&mut self, high_watermark: u64, asked: Now, topic: TopicTime) {
-        let Timing::Partition(time) = &mut self.timing else {
-            return;
-        };
         let confirmed = if self.position >= high_watermark {
             self.unconfirmed = None;
             Some(asked)
@@ -161,8 +160,10 @@ impl Input {
             earlier.map(|(_, asked)| asked)
         };
         if let Some(asked) = confirmed {
-            time.confirm_end(asked, topic);
             self.following.confirm_end(asked);
+            if let Timing::Partition(time) = &mut self.timing {
+                time.confirm_end(asked, topic);
+            }
         }
     }
 
