@@ -180,11 +180,18 @@ impl Pass<'_> {
         self.effects.counts.ran(self.index, self.taken, took);
         let outlet = &mut self.outlets[self.index];
         let mut mark = self.mark;
-        if self.steps[self.index].node.retimes {
-            mark.frontier = Position::start_of(mark.watermark.as_millis(), Position::RESULT);
+        outlet.is_drained = self.is_draining && !self.is_cut_short;
+        let step = &self.steps[self.index];
+        if step.node.retimes {
+            let mut reached = mark.watermark;
+            if outlet.is_drained {
+                // It has given its results up to the input's newest time, so later timers that are
+                // due before that fire as usual, and not as if the input had ended.
+                reached = reached + step.disorder;
+            }
+            mark.frontier = Position::start_of(reached.as_millis(), Position::RESULT);
         }
         outlet.mark = outlet.mark.highest(mark);
         outlet.closed = outlet.closed.max(mark.watermark);
-        outlet.is_drained = self.is_draining && !self.is_cut_short;
     }
 }
