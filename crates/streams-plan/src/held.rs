@@ -8,6 +8,8 @@
 //! A block is written once, and deleted when its last event has been released. Events in it whose
 //! keys are not greater than [`Released::key`] have been processed already.
 
+use std::cmp::Ordering;
+
 use serde::{Deserialize, Serialize};
 
 use crate::order::Position;
@@ -52,8 +54,9 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// What a sorter orders events by. Keys compare field by field.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+/// What a sorter orders events by: their [cause](crate::order::OrderKey::cause), their input, and
+/// the rest of their path.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SortKey {
     /// The position of the event's order key.
     pub position: Position,
@@ -62,6 +65,30 @@ pub struct SortKey {
     pub is_left: bool,
     /// The path of the event's order key.
     pub path: Box<[u8]>,
+}
+
+impl SortKey {
+    /// Compares with the key that has these parts.
+    #[inline]
+    pub fn compare(&self, position: Position, is_left: bool, path: &[u8]) -> Ordering {
+        self.position.cmp(&position).then_with(|| {
+            let (own_cause, own_rest) = position.split_path(&self.path);
+            let (cause, rest) = position.split_path(path);
+            (own_cause, self.is_left, own_rest).cmp(&(cause, is_left, rest))
+        })
+    }
+}
+
+impl Ord for SortKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.compare(other.position, other.is_left, &other.path)
+    }
+}
+
+impl PartialOrd for SortKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// How far a sorter has come.

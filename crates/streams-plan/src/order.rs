@@ -5,6 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
+const POSITION_BYTES: usize = 23;
+
 /// The part of an [`OrderKey`] that names the cause of an event: a record, a timer, or the result of
 /// an operator that waits for the watermark. Positions compare field by field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -16,7 +18,9 @@ pub struct Position {
     pub input: u16,
     /// The record's partition. Zero for a timer or a result.
     pub partition: u32,
-    /// The record's offset, or the number of the operator that has the timer or the result.
+    /// The record's offset, or the number of the operator that has the timer. For a result it is
+    /// twice that number, and one more if the path begins with a former position. See
+    /// [`OrderKey::cause`].
     pub offset: u64,
     /// The wall clock has decided when the event occurs. Such events follow all others of the same
     /// cause, in the order of their arrival.
@@ -49,6 +53,31 @@ impl Position {
             by_clock: false,
         }
     }
+
+    /// The position as a part of a path. The bytes compare as the positions do.
+    pub fn to_bytes(self) -> [u8; POSITION_BYTES] {
+        let mut bytes = [0; POSITION_BYTES];
+        bytes[..8].copy_from_slice(&(self.time_ms ^ i64::MIN).to_be_bytes());
+        bytes[8..10].copy_from_slice(&self.input.to_be_bytes());
+        bytes[10..14].copy_from_slice(&self.partition.to_be_bytes());
+        bytes[14..22].copy_from_slice(&self.offset.to_be_bytes());
+        bytes[22] = u8::from(self.by_clock);
+        bytes
+    }
+
+    /// Splits the path of an event at this position after the former positions that it begins with.
+    #[inline]
+    pub(crate) fn split_path(self, path: &[u8]) -> (&[u8], &[u8]) {
+        let mut has_former = self.input == Self::RESULT && self.offset % 2 == 1 && !self.by_clock;
+        let mut length = 0;
+        while has_former && let Some(former) = path[length..].first_chunk::<POSITION_BYTES>() {
+            length += POSITION_BYTES;
+            has_former = former[8..10] == Self::RESULT.to_be_bytes()
+                && former[21] % 2 == 1
+                && former[22] == 0;
+        }
+        path.split_at(length)
+    }
 }
 
 /// The place of an event in the order of its stream.
@@ -59,4 +88,13 @@ pub struct OrderKey {
     /// Orders the events that have the same cause. An operator that makes several events of one,
     /// such as `flat_map`, extends the path of each.
     pub path: Box<[u8]>,
+}
+
+impl OrderKey {
+    /// What all events have in common that stem from one record or timer. Events that were sorted
+    /// by event time share the position of that time, so their former positions tell them apart.
+    #[inline]
+    pub fn cause(&self) -> (Position, &[u8]) {
+        (self.position, self.position.split_path(&self.path).0)
+    }
 }

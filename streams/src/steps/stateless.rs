@@ -104,7 +104,7 @@ pub(crate) fn merge<K: Key, V: Value>(pass: &mut Pass<'_>) -> Result<()> {
     let mut out = Vec::with_capacity(left.len() + right.len());
     let mut right = right.into_iter().peekable();
     for event in left {
-        while let Some(earlier) = right.next_if(|it| it.order.position < event.order.position) {
+        while let Some(earlier) = right.next_if(|it| it.order.cause() < event.order.cause()) {
             out.push(earlier);
         }
         out.push(event);

@@ -50,7 +50,7 @@ impl OrderKeys {
     /// The position of the results that waited for the watermark to pass a time.
     pub(crate) fn result_at(self, stream_time: Time) -> Position {
         Position {
-            offset: self.operator,
+            offset: 2 * self.operator,
             ..Position::start_of(stream_time.as_millis(), Position::RESULT)
         }
     }
@@ -82,28 +82,31 @@ impl OrderKeys {
         })
     }
 
-    /// Puts an input's number before the path, where several inputs become one stream.
+    /// Puts an input's number right after the cause, where several inputs become one stream.
     #[inline]
     pub(crate) fn of_input(self, order: &mut OrderKey, input: u8) {
         if self.has_paths(order) {
-            order.path = [&[input], &order.path[..]].concat().into();
+            let (cause, rest) = order.path.split_at(order.cause().1.len());
+            order.path = [cause, &[input], rest].concat().into();
         }
     }
 
     /// Gives an event another stream time. Its former key orders the events of that time.
     pub(crate) fn retimed(self, former: &OrderKey, stream_time: Time) -> OrderKey {
-        let position = former.position;
-        let mut path = Vec::with_capacity(23 + former.path.len());
-        push_time(&mut path, position.time_ms);
-        path.extend(position.input.to_be_bytes());
-        path.extend(position.partition.to_be_bytes());
-        path.extend(position.offset.to_be_bytes());
-        path.push(u8::from(position.by_clock));
-        path.extend(&former.path);
         OrderKey {
             position: self.result_at(stream_time),
-            path: path.into(),
+            path: [&former.position.to_bytes()[..], &former.path]
+                .concat()
+                .into(),
         }
+    }
+
+    /// The same for the first input of an operator that sorts by event time. Its events keep their
+    /// own causes, and follow all events of the second input that have their time.
+    pub(crate) fn sorted(self, former: &OrderKey, stream_time: Time) -> OrderKey {
+        let mut order = self.retimed(former, stream_time);
+        order.position.offset += 1;
+        order
     }
 
     /// Events that the clock has decided keep the order of their arrival, which a path would undo.

@@ -205,11 +205,10 @@ impl Gate {
             return Some(Decision::Event(position));
         }
         let released = &self.released.key;
-        let own = (first.order.position, first.is_left, &first.order.path);
-        match own.cmp(&(released.position, released.is_left, &released.path)) {
-            Ordering::Greater => None,
+        match released.compare(first.order.position, first.is_left, &first.order.path) {
+            Ordering::Less => None,
             Ordering::Equal => Some(Decision::Event(None)),
-            Ordering::Less => {
+            Ordering::Greater => {
                 if !first.order.position.by_clock {
                     pass.count_straggler();
                 }

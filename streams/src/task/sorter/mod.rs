@@ -109,9 +109,7 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
             self.left.load_due(pass, &self.gate)?;
             self.right.load_due(pass, &self.gate)?;
             let first = match (self.left.first(pass), self.right.first(pass)) {
-                (Some(left), Some(right)) if left.order.position < right.order.position => {
-                    Some(left)
-                }
+                (Some(left), Some(right)) if left.order.cause() < right.order.cause() => Some(left),
                 (left, right) => right.or(left),
             };
             let is_left = first.as_ref().is_some_and(|first| first.is_left);

@@ -117,7 +117,11 @@ impl<K: Key, V: Stored> Queue<K, V> {
         if waits == Waits::ForEventTime {
             for event in &mut events {
                 let stream_time = event.time.max(pass.own_watermark(event));
-                event.order = pass.order_keys().retimed(&event.order, stream_time);
+                event.order = if self.is_left {
+                    pass.order_keys().sorted(&event.order, stream_time)
+                } else {
+                    pass.order_keys().retimed(&event.order, stream_time)
+                };
             }
         }
         if waits.sorts() && pass.fill.is_none() {
