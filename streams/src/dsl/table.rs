@@ -245,10 +245,13 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// [`Stream::with_table`], also after `map`, `filter` and `versioned`. Rows that a lookup has
     /// stored under a program without the span are found until they are deleted.
     ///
+    /// A key that is deleted and comes back counts from the time of its new row.
+    ///
     /// It must come before [`Table::versioned`], not after it.
     ///
     /// Directly after a stream's `count`, `aggregate`, `reduce` or `fold` it deletes their state,
     /// for all operators that use the table. So a key begins anew after that long without an event.
+    /// An older event that comes afterwards does not undo that; see [`Stream::sort_by_time`].
     pub fn expire_after(&self, time_to_live: Duration) -> Self {
         let mut graph = self.updates.graph.lock();
         let node = &mut graph.nodes[self.updates.subject];

@@ -118,7 +118,7 @@ impl Program {
                 .map(window_row),
             Self::LeftJoin => left.join(right, Within::around(span())).left(pair),
             Self::AsOf => {
-                // `latest` would take the rows in the order of their arrival.
+                // `latest` would leave out the versions that are out of order.
                 let rows = right.sort_by_time().latest().versioned(span());
                 left.with_table(&rows, |event, row| Some(pair(&event, row)))
             }
@@ -329,7 +329,7 @@ fn results_do_not_depend_on_how_or_when_the_input_arrives() {
     (0..seed_count()).for_each(check);
 }
 
-/// A commit shows only a key's last row, so the fold itself says which events it has put together.
+/// The fold itself notes which events it has put together.
 fn check_expiry(seed: u64) {
     let (mut case, app) = (Case::new(seed), App::new("app"));
     (case.events).retain(|(_, event)| !case.stragglers.contains(&event.id));
@@ -340,12 +340,7 @@ fn check_expiry(seed: u64) {
         times.insert(event.time);
         noted.lock().unwrap().insert(times.clone());
     };
-    let (events, is_sorted) = (left.merge(&right), seed.is_multiple_of(2));
-    let events = if is_sorted {
-        events.sort_by_time()
-    } else {
-        events
-    };
+    let events = left.merge(&right).sort_by_time();
     let rows = events.fold(BTreeSet::new(), add);
     rows.expire_after(span()).to(&Topic::json("out"));
     case.feed(&app.test(), &topics);
@@ -358,11 +353,11 @@ fn check_expiry(seed: u64) {
     let is_whole = |run: &BTreeSet<i64>| states.iter().any(|state| run.is_subset(state));
     assert!(runs.iter().all(is_whole), "seed {seed}: a run was split");
     let is_of_one_run = |state: &BTreeSet<i64>| runs.iter().any(|run| state.is_subset(run));
-    let are_apart = !is_sorted || states.iter().all(is_of_one_run);
+    let are_apart = states.iter().all(is_of_one_run);
     assert!(are_apart, "seed {seed}: runs were mixed");
 }
 
 #[test]
-fn an_aggregate_never_expires_early_and_with_sorted_events_never_late() {
+fn an_aggregate_of_sorted_events_expires_neither_early_nor_late() {
     (0..seed_count() / 4).for_each(check_expiry);
 }

@@ -128,6 +128,10 @@ fn a_versioned_table_answers_as_of_the_time_of_the_event() {
     test.send_to("rates", "k", "newest", "10:10");
     test.send_to("rates", "k", "3", "10:28");
     test.send("c", "10:25");
+    // It waits for the versions that can still come at its own watermark.
+    assert!(test.take().is_empty());
+    test.watermark("in", "10:31");
+    test.watermark("rates", "10:31");
     assert_eq!(test.take(), ["c newest%"]);
     assert_eq!(test.driver.late()[0].reason, "history_expired");
 }

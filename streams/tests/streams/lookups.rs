@@ -276,6 +276,21 @@ fn sorted_events_find_the_rows_that_they_have_made() {
 }
 
 #[test]
+fn sorted_events_of_one_time_keep_their_order_through_further_sorts_and_branches() {
+    let test = Fixture::new(|events| {
+        let sorted = events.sort_by_time().sort_by_time().named("again");
+        let [short, long] = sorted.split(|text| usize::from(text.len() > 1));
+        let so_far = long.merge(&short).reduce(|all, next| all + &next);
+        sorted.with_table(&so_far, |_, all| all.cloned())
+    });
+    for text in ["a", "bb", "c"] {
+        test.send(text, "10:00");
+        test.restart();
+    }
+    assert_eq!(test.finish(), ["a", "abb", "abbc"]);
+}
+
+#[test]
 fn the_answers_of_a_key_keep_their_order_in_branches_that_meet_again() {
     let test = Fixture::new(|events| {
         let parse = |_, text: String| async move { text.parse::<u32>() };
@@ -332,7 +347,9 @@ fn the_many_versions_of_a_key_are_small_entries_that_expire() {
         test.input(topic).watermark(last);
     }
     (0..100).for_each(|_| test.input(&rows).send(0, 0, last));
-    test.commit();
+    for topic in [&events, &rows] {
+        test.input(topic).watermark(time(20_001));
+    }
     let stored = test.stored().into_iter();
     assert_eq!(
         stored.filter(|it| it.0.starts_with(b"with_table")).count(),
@@ -345,7 +362,9 @@ fn versions_that_were_stored_as_one_entry_are_cut_into_pages() {
     let (test, [events, rows, out]) = versioned_lookup();
     let time = |second| at("10:00") + seconds(second);
     test.input(&rows).send(0, 0, time(0));
-    test.commit();
+    for topic in [&events, &rows] {
+        test.input(topic).watermark(time(1));
+    }
     let entry = |key: String| {
         let found = test.stored().into_iter().find(|it| it.0 == key.as_bytes());
         found.unwrap().1

@@ -17,6 +17,7 @@ mod joins;
 mod lookups;
 mod mistakes;
 mod operators;
+mod order;
 mod patterns;
 mod pictures;
 #[path = "../../examples/support/mod.rs"]

@@ -39,7 +39,7 @@ fn a_record_that_panics_leaves_no_trace_in_state() {
     for value in ["1", "x", "2", "y"] {
         test.send(value, "10:00");
     }
-    assert_eq!(test.take(), [Some((2, 3))]);
+    assert_eq!(test.take(), [Some((1, 1)), Some((2, 3))]);
     let [first, _] = test.driver.dead().try_into().unwrap();
     assert!(first.reason.starts_with("panicked: a number"));
 }
@@ -72,13 +72,6 @@ fn a_failure_on_an_event_without_a_record_ends_the_app() {
             end_of(|_, events| events.count().changes().map(|_| bug())),
         ),
         (
-            "with_table",
-            end_of(|app, events| {
-                let rows = app.table(&text("rows")).versioned(minutes(1));
-                events.with_table(&rows, |_, _| bug())
-            }),
-        ),
-        (
             "left",
             end_of(|app, events| {
                 let join = events.join(&app.stream(&text("right")), Within::after(minutes(1)));
@@ -88,13 +81,6 @@ fn a_failure_on_an_event_without_a_record_ends_the_app() {
         (
             "map",
             end_of(|_, events| events.find(any()).map(|_, _| bug())),
-        ),
-        (
-            "find",
-            end_of(|_, events| {
-                let found = events.find(Pattern::first("a", |_| bug()));
-                found.map(|key, _| key.clone())
-            }),
         ),
     ];
     for (step, error) in errors {
@@ -106,6 +92,27 @@ fn a_failure_on_an_event_without_a_record_ends_the_app() {
             error.contains("a bug. The event (key \"k\", time 2025-01-01T10:0"),
             "{error}"
         );
+    }
+}
+
+#[test]
+fn an_event_that_fails_after_it_has_waited_for_the_watermark_is_dead() {
+    let looked_up = Fixture::of(|app| {
+        let rows = app.table(&text("rows")).versioned(minutes(1));
+        let events = app.stream(&text("in"));
+        events.with_table(&rows, |_, _| -> Option<String> { panic!("a bug") })
+    });
+    let searched = Fixture::new(|events| {
+        let found = events.find(Pattern::first("a", |_| panic!("a bug")));
+        found.map(|key, _| key.clone())
+    });
+    for (step, test) in [("with_table", looked_up), ("find", searched)] {
+        test.send("x", "10:00");
+        test.restart();
+        assert!(test.finish().is_empty());
+        let [dead] = test.driver.dead().try_into().unwrap();
+        assert_eq!(dead.step, step);
+        assert_eq!(dead.value.unwrap(), "x");
     }
 }
 

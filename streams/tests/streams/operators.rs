@@ -101,11 +101,20 @@ fn an_older_event_is_a_duplicate_only_of_one_that_is_near_it() {
 }
 
 #[test]
-fn a_count_does_not_begin_anew_while_an_event_can_bridge_the_gap() {
-    let test = Fixture::new(|events| events.count().expire_after(minutes(5)).changes());
-    let test = test.with(TestDriver::manual_watermarks);
-    send_all(&test, &[("x", "10:00"), ("x", "10:06"), ("x", "10:03")]);
-    assert_eq!(test.take(), [Some(1), Some(2), Some(3)]);
+fn an_event_that_is_out_of_order_bridges_the_gap_of_a_count_only_behind_a_sort() {
+    let begun_anew = [Some(1), None, Some(1), Some(2)];
+    let bridged = [Some(1), Some(2), Some(3)];
+    for (is_sorted, expected) in [(false, &begun_anew[..]), (true, &bridged)] {
+        let test = Fixture::of(|app| {
+            let mut events = app.stream(&text("in").disorder(minutes(10)));
+            if is_sorted {
+                events = events.sort_by_time();
+            }
+            events.count().expire_after(minutes(5)).changes()
+        });
+        send_all(&test, &[("x", "10:00"), ("x", "10:06"), ("x", "10:03")]);
+        assert_eq!(test.finish(), expected);
+    }
 }
 
 #[test]
@@ -156,7 +165,7 @@ fn events_are_sorted_and_counted_off() {
 fn a_count_that_has_expired_is_deleted_and_begins_anew() {
     let test = Fixture::new(|events| events.count().expire_after(minutes(5)).changes());
     send_all(&test, &[("x", "10:00"), ("x", "10:04"), ("x", "10:09")]);
-    assert_eq!(test.take(), [Some(1), Some(2), Some(1)]);
+    assert_eq!(test.take(), [Some(1), Some(2), None, Some(1)]);
     test.driver.advance_clock(minutes(4));
     assert_eq!(test.take(), []);
     test.driver.advance_clock(minutes(2));

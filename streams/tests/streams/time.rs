@@ -463,16 +463,20 @@ fn a_repeating_timer_crosses_a_gap_between_two_events_in_parts() {
 }
 
 #[test]
-fn the_timers_between_events_that_are_released_at_once_have_a_limit() {
-    let numbering = Numbering::default();
-    let test = Fixture::of(|app| {
-        let numbers = sorted_at_the_end(app).process(Ticking(numbering.clone()));
-        numbers.filter(|number| *number >= 65_535)
-    });
-    test.send("set", "01:00");
-    test.send("", "23:00");
-    // The one that is still set fires as the input ends.
-    assert_eq!(test.finish(), [65_535, 65_536]);
+fn a_timer_repeats_up_to_the_newest_event_that_the_end_of_the_input_releases() {
+    for is_repartitioned in [false, true] {
+        let test = Fixture::of(|app| {
+            let mut events = sorted_at_the_end(app);
+            if is_repartitioned {
+                events = events.key_by(|_| "all".to_owned());
+            }
+            events.process(Ticking(Numbering::default()))
+        });
+        test.send("set", "10:00");
+        test.send("", "11:15");
+        // The one that is still set fires as the input ends.
+        assert_eq!(test.finish().len(), 75 * 60 + 1);
+    }
 }
 
 #[test]

@@ -32,17 +32,17 @@ fn events_in_order_are_not_late_because_they_take_time_to_arrive() {
         test.send("x", &time.to_string());
         test.driver.advance_clock(seconds(3));
     }
-    test.driver.advance_clock(minutes(1));
+    test.driver.advance_clock(minutes(3));
     assert_eq!(test.take().len(), 6);
     assert_eq!(test.driver.late(), []);
 }
 
 #[test]
-fn the_last_window_closes_half_a_minute_after_its_end() {
+fn the_last_window_closes_two_minutes_after_its_end() {
     let test = counting(&patient("in"));
     test.send("x", "10:00");
     test.restart();
-    test.driver.advance_clock(seconds(34));
+    test.driver.advance_clock(seconds(124));
     assert!(test.take().is_empty());
     test.driver.advance_clock(seconds(1));
     assert_eq!(test.take(), ["10:00:00-10:00:05 1"]);
@@ -103,7 +103,7 @@ fn a_live_input_waits_for_an_empty_one_but_not_for_one_that_is_rarely_written() 
         }
         test.send("x", "10:00");
         test.driver.crash();
-        test.driver.advance_clock(minutes(1));
+        test.driver.advance_clock(minutes(3));
         assert_eq!(test.take(), expected);
     }
 }
@@ -121,6 +121,8 @@ fn an_old_event_in_a_quiet_partition_does_not_stop_the_time_of_a_live_topic() {
     test.send_to("in", "a", "order", "09:58:30");
     test.send_to("in", "c", "other", "10:00");
     test.driver.crash();
+    test.driver.advance_clock(seconds(34));
+    assert!(test.take().is_empty());
     test.driver.advance_clock(seconds(1));
     assert_eq!(test.take(), ["a"]);
 }
@@ -140,7 +142,7 @@ fn one_fast_clock_makes_nobody_late_unless_that_lead_is_allowed() {
 fn if_all_clocks_are_fast_time_follows_the_apps_own() {
     let test = counting(&patient("in"));
     test.send("x", "10:30");
-    test.driver.advance_clock(minutes(31));
+    test.driver.advance_clock(minutes(33));
     assert_eq!(test.take(), ["10:30:00-10:30:05 1"]);
 }
 
@@ -151,7 +153,7 @@ fn fast_clocks_after_a_history_let_time_go_on_unless_they_are_far_ahead() {
         test.driver.set_clock(at("10:00"));
         test.send("x", "09:00");
         test.send("x", time);
-        test.driver.advance_clock(minutes(1));
+        test.driver.advance_clock(minutes(3));
         assert_eq!(test.take().len(), windows);
     }
 }

@@ -1,10 +1,10 @@
-//! Bounded runs in which a partition ends before the others.
+//! Bounded runs: partitions that end before the others, and one run after another.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::stored_times::lines;
+use super::super::Simulation;
+use crate::error::{Error, Result};
 use crate::task::Announce;
 use crate::{App, TestDriver, Topic, Tumbling, at};
 
@@ -17,7 +17,10 @@ fn output() -> Topic<u32, u64> {
 }
 
 fn minutely() -> TestDriver {
-    let app = App::new("app");
+    minutely_in(App::new("app"))
+}
+
+fn minutely_in(app: App) -> TestDriver {
     let events = app.stream(&input()).key_by(|_| 0_u32);
     let counts = events.window(Tumbling::of(Duration::from_mins(1))).count();
     counts.map(|it| it.value).to(&output());
@@ -53,22 +56,6 @@ fn a_partition_that_has_ended_keeps_no_window_open() {
 }
 
 #[test]
-fn a_task_that_opens_again_in_its_run_knows_which_senders_have_finished() {
-    let driver = minutely();
-    driver.input(&input()).send(key(true), 0, at("10:00"));
-    driver.run(|simulation| {
-        let mut empty = simulation.tasks.iter_mut().filter(|it| it.id.stage == 0);
-        let empty = empty.find(|it| simulation.topics.end(&"in".into(), it.id.partition) == 0);
-        empty.unwrap().task.end_at(true, |_| Some(0));
-        simulation.settle()?;
-        let mut later = simulation.tasks.iter_mut().filter(|it| it.id.stage == 1);
-        later.try_for_each(|it| it.reopen(&simulation.plan, simulation.now))
-    });
-    driver.input(&input()).send(key(true), 0, at("10:05"));
-    assert_eq!(driver.output(&output()).take(), [(0, 1)]);
-}
-
-#[test]
 fn a_task_that_opens_again_in_its_run_releases_no_change_behind_its_watermark() {
     let (app, minute) = (App::new("app"), Duration::from_mins(1));
     let [busy, empty] = ["busy", "empty"].map(|name| Topic::<u32, u32>::json(name).partitions(1));
@@ -92,7 +79,7 @@ fn a_task_that_opens_again_in_its_run_releases_no_change_behind_its_watermark() 
 }
 
 #[test]
-fn the_marks_of_a_run_that_was_killed_make_nothing_late_in_the_next() {
+fn an_event_behind_the_end_of_a_run_that_was_killed_is_a_straggler() {
     let (driver, next) = (minutely(), minutely());
     for time in ["10:00", "10:05"] {
         driver.input(&input()).send(key(true), 0, at(time));
@@ -108,21 +95,73 @@ fn the_marks_of_a_run_that_was_killed_make_nothing_late_in_the_next() {
     });
     driver.input(&input()).send(key(false), 0, at("10:00"));
     driver.finish();
-    assert_eq!(driver.output(&output()).take(), [(0, 2), (0, 1)]);
-    assert_eq!(driver.late().len(), 0);
+    assert_eq!(driver.output(&output()).take(), [(0, 1), (0, 1)]);
+    assert_eq!(driver.late().len(), 1);
+    assert_eq!(driver.stragglers(), 1);
+}
+
+/// Runs up to the end of the input, and opens the tasks again for the next run.
+fn run_once(driver: &TestDriver, run: fn(&mut Simulation) -> Result<()>) {
+    driver.run(run);
+    driver.crash();
 }
 
 #[test]
-fn provisional_watermarks_keep_their_stored_form() {
+fn catch_up_leaves_windows_open_for_the_next_run() {
     let driver = minutely();
-    driver.input(&input()).send(key(true), 0, at("10:05"));
-    end_first_stage(&driver);
-    driver.commit();
-    let own = lines(&driver).filter(|line| line.starts_with("/provisional"));
-    let finished = r"\x00\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
-    let expected = [
-        "/provisional \\x00\\xf0\\xf3\\x9a\\x95\\x84e\n".to_owned(),
-        format!("/provisional/app-window-moved \\x02{finished}{finished}\n"),
-    ];
-    assert_eq!(BTreeSet::from_iter(own), expected.into());
+    for is_beside_zero in [true, false] {
+        let input = driver.input(&input());
+        input.send(key(is_beside_zero), 0, at("10:00"));
+        run_once(&driver, Simulation::catch_up);
+        assert_eq!(driver.output(&output()).take(), []);
+    }
+    for is_beside_zero in [true, false] {
+        let input = driver.input(&input());
+        input.send(key(is_beside_zero), 0, at("10:05"));
+    }
+    run_once(&driver, Simulation::catch_up);
+    assert_eq!(driver.output(&output()).take(), [(0, 2)]);
+    assert_eq!(driver.late(), []);
+}
+
+/// Closes the window of 10:00 with `run_to_end`, and then sends an event of `time`.
+fn send_after_end(app: App, time: &str) -> TestDriver {
+    let driver = minutely_in(app);
+    driver.input(&input()).send(0, 0, at("10:00"));
+    run_once(&driver, Simulation::finish);
+    assert_eq!(driver.output(&output()).take(), [(0, 1)]);
+    driver.input(&input()).send(0, 0, at(time));
+    driver
+}
+
+#[test]
+fn an_event_for_a_window_that_run_to_end_has_closed_stops_each_later_run() {
+    let driver = send_after_end(App::new("app"), "10:00:59.999");
+    for _ in 0..2 {
+        let error = driver.run(|simulation| Ok(simulation.finish().err()));
+        let Some(error @ Error::Closed { closed_until, .. }) = &error else {
+            panic!("{error:?}");
+        };
+        assert_eq!(*closed_until, at("10:01"));
+        assert!(error.to_string().contains("App::catch_up"));
+        driver.crash();
+    }
+    assert!(driver.run(|simulation| Ok(simulation.take("out").is_empty())));
+}
+
+#[test]
+fn an_event_for_a_later_window_goes_on_after_run_to_end() {
+    let driver = send_after_end(App::new("app"), "10:01");
+    driver.finish();
+    assert_eq!(driver.output(&output()).take(), [(0, 1)]);
+    assert_eq!(driver.late(), []);
+    assert_eq!(driver.stragglers(), 0);
+}
+
+#[test]
+fn an_app_can_treat_an_event_as_late_whose_window_run_to_end_has_closed() {
+    let driver = send_after_end(App::new("app").allow_late_after_end(), "10:00:30");
+    driver.finish();
+    assert_eq!(driver.output(&output()).take(), []);
+    assert_eq!(driver.late().len(), 1);
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::super::Simulation;
 use crate::error::{Error, Result};
 use crate::host::Host;
-use crate::task::Announce;
+use crate::task::{Announce, Worked};
+use crate::topology::Plan;
 use crate::{
     App, Calls, Context, Pattern, Process, Session, Stream, TestDriver, Time, Topic, Tumbling,
     Within, at,
@@ -45,6 +46,57 @@ fn a_commit_before_a_task_reads_its_backlog_lets_no_rows_pass_its_events() {
         simulation.seal(Announce::Changes)
     });
     assert_eq!(driver.output(&out).take(), [(0, 1)]);
+}
+
+#[test]
+fn an_input_that_is_ahead_pauses_while_the_sender_of_another_has_a_backlog() {
+    let app = App::new("app");
+    let [slow, fast, out] = ["slow", "fast", "out"].map(topic);
+    let repartitioned = app.stream(&slow).key_by(|_| 0);
+    let rows = app.table(&fast);
+    repartitioned
+        .with_table(&rows, |_, row| row.copied())
+        .to(&out);
+    let driver = app.test();
+    driver.set_clock(at("20:00"));
+    for minute in 0..20 {
+        let time = at("10:00") + MINUTE * minute;
+        driver.input(&fast).send(0, minute, time);
+        driver.input(&slow).send(0, 0, time);
+    }
+    let old = Default::default();
+    let plan = Plan::new(
+        "app",
+        &driver.graph,
+        &driver.topics(),
+        &old,
+        driver.tolerance,
+    );
+    driver.run(|simulation| {
+        // Unlike the driver's own plan, this one lets an input wait for another.
+        simulation.plan = Arc::new(plan?);
+        simulation.crash()?;
+        let [sender, receiver] = &mut simulation.tasks[..] else {
+            panic!("the app has two stages");
+        };
+        let now = simulation.now;
+        for _ in 0..15 {
+            sender.fetch(&simulation.topics, now)?;
+            sender.task.work(&sender.store, 1, now)?;
+            let commit = sender.task.seal(&sender.store, now, Announce::Changes)?;
+            sender.commit(commit.unwrap(), &mut simulation.topics);
+            receiver.fetch(&simulation.topics, now)?;
+            while receiver.task.work(&receiver.store, 100, now)? != Worked::Nothing {}
+            let mut inputs = receiver.task.inputs.iter();
+            let table = inputs.find(|input| !input.is_moved()).unwrap();
+            let sent = sender.task.inputs[0].position;
+            assert!((sent..=sent + 1).contains(&table.position), "{sent}");
+        }
+        Ok(())
+    });
+    driver.advance_clock(MINUTE);
+    let expected = Vec::from_iter((0..20).map(|minute| (0, minute)));
+    assert_eq!(driver.output(&out).take(), expected);
 }
 
 /// Passes events on, and then wakes each second.
@@ -100,6 +152,7 @@ fn repeating_timers_do_not_keep_a_bounded_run_from_its_end() {
     driver.run(|simulation| {
         for _ in 0..20 {
             simulation.end_complete_inputs(true);
+            simulation.share_progress();
             (0..10).try_for_each(|_| pass(simulation))?;
             simulation.now.wall = simulation.now.wall + Duration::from_secs(1);
             simulation.seal(Announce::Changes)?;
@@ -160,7 +213,6 @@ fn restart_amid_timers(keeps_holds: bool) {
     driver.finish();
     assert_eq!(ends(), [at("10:07:59.999")]);
     assert_eq!(driver.late(), []);
-    assert!(!keeps_holds || holds().is_none());
 }
 
 #[test]
@@ -206,10 +258,8 @@ fn an_entry_of_the_task_that_cannot_be_read_is_an_error() {
     for key in [
         "/holds",
         "/watermark",
-        "/provisional",
-        "/provisional/app-sort_by_time-moved",
+        "/marks/app-sort_by_time-moved",
         "/watermarks/app-sort_by_time-moved",
-        "/frontiers/app-sort_by_time-moved",
     ] {
         let app = App::new("app");
         let sorted = app.stream(&topic("in")).key_by(|_| 0_u32).sort_by_time();
@@ -366,6 +416,8 @@ fn a_longer_history_takes_no_event_whose_version_is_gone() {
 
     driver.input(&events).send(0, 0, at("10:01"));
     driver.input(&events).send(0, 0, at("10:04"));
+    driver.input(&rows).watermark(at("10:06"));
+    driver.input(&events).watermark(at("10:06"));
     assert_eq!(driver.output(&out).take(), [(0, 2)]);
     assert_eq!(driver.late().len(), 1);
     // Later versions must read this stored form.

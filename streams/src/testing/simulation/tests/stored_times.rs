@@ -7,7 +7,7 @@ use crate::{App, TestDriver, Topic, at};
 
 const EXPECTED: &str = include_str!("stored_times.txt");
 
-pub(super) fn lines(driver: &TestDriver) -> impl Iterator<Item = String> + use<> {
+fn lines(driver: &TestDriver) -> impl Iterator<Item = String> + use<> {
     let entries = driver.stored().into_iter();
     entries.map(|(key, value)| format!("{} {}\n", key.escape_ascii(), value.escape_ascii()))
 }
@@ -37,11 +37,10 @@ fn times_keep_their_stored_form() {
     driver.input(&rows).delete(1, at("10:03"));
     driver.commit();
     let stores = [
-        "deduplicate/1",
+        "deduplicate/2",
         "with_table/3",
         "join_on-right/3",
-        "regroup/2",
-        "table_join/3",
+        "table_join/2",
     ];
     let lines = lines(&driver);
     let own = lines.filter(|line| stores.iter().any(|store| line.starts_with(store)));
@@ -49,7 +48,7 @@ fn times_keep_their_stored_form() {
 }
 
 #[test]
-fn changes_that_wait_for_their_time_keep_their_stored_form() {
+fn the_times_of_changes_that_are_sorted_keep_their_stored_form() {
     let app = App::new("app");
     let topic = Topic::<u32, u32>::json("rows").partitions(1);
     let rows = app.table(&topic);
@@ -60,5 +59,5 @@ fn changes_that_wait_for_their_time_keep_their_stored_form() {
     driver.input(&topic).send(1, 7, at("10:00"));
     driver.commit();
     let own = lines(&driver).filter(|line| !line.starts_with('/'));
-    assert_eq!(String::from_iter(own), include_str!("waiting_changes.txt"));
+    assert_eq!(String::from_iter(own), include_str!("sorted_changes.txt"));
 }
