@@ -36,6 +36,8 @@ enum Cause {
     },
     Retimed {
         step: usize,
+        /// For an event that was sorted by time, the rank of its former position.
+        former: Option<usize>,
     },
 }
 
@@ -132,12 +134,32 @@ impl Context {
     fn retimed(&self, stream_time_ms: i64) -> Position {
         Position {
             stream_time_ms,
-            cause: Cause::Retimed { step: self.step },
+            cause: Cause::Retimed {
+                step: self.step,
+                former: None,
+            },
         }
     }
 
-    /// Sorts by event time. An event that is behind its own watermark counts from that watermark.
+    /// Sorts by event time. Events with different causes keep different causes.
     fn retime<V: Copy>(&self, events: &[Event<V>]) -> Vec<Event<V>> {
+        let mut retimed = Vec::new();
+        let causes = events.chunk_by(|one, next| one.position == next.position);
+        for (rank, of_cause) in causes.enumerate() {
+            for mut event in self.retime_right(of_cause) {
+                event.position.cause = Cause::Retimed {
+                    step: self.step,
+                    former: Some(rank),
+                };
+                retimed.push(event);
+            }
+        }
+        sorted(retimed)
+    }
+
+    /// Sorts a right input by event time, so that it precedes the left events of each time. An
+    /// event that is behind its own watermark counts from that watermark.
+    fn retime_right<V: Copy>(&self, events: &[Event<V>]) -> Vec<Event<V>> {
         let retimed = events.iter().map(|event| Event {
             position: self.retimed(event.time_ms.max(self.own_watermark(event))),
             ..*event

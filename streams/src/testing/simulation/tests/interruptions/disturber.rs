@@ -75,7 +75,7 @@ impl Disturber {
         sizes.extend(self.outputs.clone());
         let mut plan = Plan::new("app", &driver.graph, &sizes, &self.stored, driver.tolerance)?;
         (self.stored, plan.patience) = (plan.succeed(&self.stored)?, Duration::ZERO);
-        plan.straggler_wait = Duration::ZERO;
+        plan.max_straggler_wait = Duration::ZERO;
         let outputs = plan.outputs.iter();
         (self.outputs).extend(outputs.map(|(topic, size)| (topic.to_string(), *size)));
 

@@ -72,7 +72,7 @@ pub(super) fn look_up(context: &mut Context, events: &[Event], table: &Flow) -> 
                     on_time.push(*event);
                 }
             }
-            interleave(&context.retime(&on_time), &context.retime(versions))
+            interleave(&context.retime(&on_time), &context.retime_right(versions))
         }
     };
     let mut changes: Vec<Change> = Vec::new();
@@ -110,14 +110,15 @@ pub(super) fn look_up(context: &mut Context, events: &[Event], table: &Flow) -> 
 
 /// The changes of two tables in the order in which a join takes them.
 pub(super) fn both_sides(context: &Context, tables: &[&Flow], in_time_order: bool) -> Vec<Sided> {
-    let side = |table: &Flow| {
-        if in_time_order {
-            context.retime(&with_rising_times(&table.changes))
-        } else {
-            table.changes.clone()
-        }
-    };
-    interleave(&side(tables[0]), &side(tables[1]))
+    let left = &tables[0].changes;
+    let right = &tables[1].changes;
+    if !in_time_order {
+        return interleave(left, right);
+    }
+    interleave(
+        &context.retime(&with_rising_times(left)),
+        &context.retime_right(&with_rising_times(right)),
+    )
 }
 
 /// An outer join. A result that is unchanged is not given again.
