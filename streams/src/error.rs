@@ -29,6 +29,19 @@ pub enum Error {
     )]
     Incompatible(String),
 
+    /// The app's state may be wrong. No instance starts until one of the named commands has run.
+    #[error(
+        "the app is halted because {cause}. For right results, run `highwater app reset {app} --to \
+         earliest` or restore a savepoint. To go on with the state as it is, run `highwater app \
+         resume {app}`"
+    )]
+    Halted {
+        /// The app's name.
+        app: String,
+        /// Why the state may be wrong.
+        cause: String,
+    },
+
     /// The brokers refused a request, or could not be reached at the start.
     #[error(transparent)]
     Client(Box<highwater_client::Error>),

@@ -2,7 +2,7 @@
 //!
 //! A compacted topic drops a delete `delete.retention.ms` after it has cleaned past it. No offset
 //! goes out of range then, and the broker does not say whether there was one. So an app that is
-//! too far behind gets a warning: if its table had no deletes, it must go on.
+//! too far behind halts, and its operator resumes it if the table had no deletes.
 
 use crate::{Input, Plan};
 
@@ -12,12 +12,12 @@ pub fn first_read_key(topic_id: &str) -> String {
     format!("first-read/{topic_id}")
 }
 
-/// What to tell the user of an app that is behind the deletes which have expired.
-pub fn expired_deletes_warning(topic: &str, partition: u32) -> String {
+/// Why an app halts that is behind the deletes which have expired.
+pub fn expired_deletes_cause(topic: &str, partition: u32) -> String {
     format!(
-        "the app is behind in {topic}/{partition} by more than its delete.retention.ms, so it may \
-         keep rows that were deleted. If that table has deletes, use `highwater app reset`, and \
-         raise that config above the app's pauses and lag"
+        "it is behind in {topic}/{partition} by more than that topic's delete.retention.ms, so it \
+         may keep rows that were deleted. The state is right if the topic has had no deletes. \
+         Raise that config above the app's pauses and lag"
     )
 }
 

@@ -2,8 +2,8 @@
 //!
 //! Tools use this crate to inspect an app without building the stream processor. An app's consumer
 //! group has the app's name. Its plan topic is compacted, has one partition and holds JSON: a
-//! [`Plan`] under [`PLAN_KEY`], a [`TaskReport`] under each [`task_key`], and offsets under each
-//! [`first_read_key`].
+//! [`Plan`] under [`PLAN_KEY`], a [`TaskReport`] under each [`task_key`], offsets under each
+//! [`first_read_key`], and a text under [`HALT_KEY`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 mod deletes;
 pub mod envelope;
+mod halt;
 pub mod held;
 pub mod order;
 mod past;
@@ -22,7 +23,8 @@ pub mod state_log;
 mod version;
 mod way;
 
-pub use deletes::{expired_deletes_warning, first_read_key};
+pub use deletes::{expired_deletes_cause, first_read_key};
+pub use halt::HALT_KEY;
 pub use reread::RereadRange;
 pub use version::{UNFINISHED, VERSION};
 pub use way::Way;

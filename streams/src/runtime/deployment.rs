@@ -11,8 +11,8 @@ use super::expired_deletes::{FirstReads, note_first_reads};
 use super::plan_topic::Reading;
 use super::young_tables::{self, UnreadTable};
 use super::{
-    Instance, MAX_WRITE_BYTES, leftovers, misplaced, old_instances, published, rereads, set_aside,
-    superseded,
+    Instance, MAX_WRITE_BYTES, halt, leftovers, misplaced, old_instances, published, rereads,
+    set_aside, superseded,
 };
 use crate::Start;
 use crate::error::{Error, Result};
@@ -92,6 +92,7 @@ impl Deployment {
             superseded::stay_out(instance, note, reading).await?;
             return Ok(None);
         }
+        halt::check(instance, &reading)?;
         let mut old = reading.plan.clone();
         update_past(instance, &mut old, &commits, &existing);
         misplaced::add_findings(instance, &mut old, &existing);

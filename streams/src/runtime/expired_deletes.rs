@@ -1,17 +1,16 @@
-//! Warns an app that is so far behind in a table that deletes may expire before it reads them.
+//! Halts an app that is so far behind in a table that deletes may expire before it reads them.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_client::{GroupCommits, Offset, PartitionDescription, TopicPartition};
-use highwater_streams_plan::{Plan, expired_deletes_warning, first_read_key};
+use highwater_streams_plan::{Plan, expired_deletes_cause, first_read_key};
 
 use super::deployment::Deployment;
 use super::plan_topic::{PlanWriter, Reading};
-use super::{Instance, leftovers, partition_of};
-use crate::error::Result;
+use super::{Instance, halt, leftovers, partition_of};
+use crate::error::{Error, Result};
 use crate::task::Progress;
 
 const INTERVAL: Duration = Duration::from_mins(1);
@@ -67,18 +66,21 @@ impl<'a> DeleteWatch<'a> {
             deployment,
             earlier: Offsets::new(),
         };
-        if !deployment.first_reads.is_empty() {
-            watch.check().await?;
-        }
+        watch.check_inputs().await?;
         Ok(watch)
     }
 
-    pub(super) async fn run(&mut self) -> Infallible {
+    /// Returns the error that the instance must end with.
+    pub(super) async fn until_overtaken(&mut self) -> Error {
         loop {
             tokio::time::sleep(INTERVAL).await;
-            // The next check covers the time of one that fails.
-            if let Err(error) = self.check().await {
-                tracing::debug!(%error, "cannot look for expired deletes");
+            match self.check().await {
+                Ok(()) => {}
+                // The next check covers the time of this one.
+                Err(Error::Client(error)) => {
+                    tracing::debug!(%error, "cannot look for expired deletes");
+                }
+                Err(error) => return error,
             }
         }
     }
@@ -94,12 +96,11 @@ impl<'a> DeleteWatch<'a> {
         for topic in &self.deployment.stored.everywhere {
             let offset = |of: &TopicPartition| held.get(of).copied();
             if let Some(partition) = self.find_overtaken(topic, offset).await? {
-                let warning = format!(
-                    "this copy is behind in {topic}/{partition} by more than its \
+                return Err(Error::Invalid(format!(
+                    "this instance is behind in {topic}/{partition} by more than that topic's \
                      delete.retention.ms, so `table_everywhere` may keep rows that were deleted. \
-                     Restart the copy"
-                );
-                instance.warn(&format!("deletes of all of {topic}"), warning);
+                     Restart the instance, which loads the table again"
+                )));
             }
         }
         Ok(())
@@ -116,12 +117,22 @@ impl<'a> DeleteWatch<'a> {
                 Some(*read.max(first_reads.get(of.partition as usize).unwrap_or(&0)))
             };
             if let Some(partition) = self.find_overtaken(topic, offset).await? {
-                let warning = expired_deletes_warning(topic, partition);
-                self.instance.warn(&format!("deletes of {topic}"), warning);
+                let cause = expired_deletes_cause(topic, partition);
+                let error = halt::store(self.instance, cause).await?;
+                self.pass_expired_deletes(topic).await?;
+                return Err(error);
             }
         }
         self.earlier = now;
         Ok(())
+    }
+
+    /// Keeps the deletes for which the app is halted from halting it again after a resume.
+    async fn pass_expired_deletes(&self, topic: &str) -> Result<()> {
+        let described = self.instance.client.admin().topic(topic).await?;
+        let offsets: Vec<_> = described.partitions.iter().map(clean_offset).collect();
+        let key = first_read_key(&described.id.to_string());
+        PlanWriter::new(self.instance)?.write(&key, &offsets).await
     }
 
     /// A partition in which deletes may have expired at or behind its `offset`.
@@ -230,18 +241,20 @@ mod tests {
             let admin = self.instance.client.admin();
             admin.set_group_commits("app", &[commit]).await.unwrap();
         }
-
-        /// Whether there was a warning about `subject` since the last question.
-        fn has_warned(&self, subject: &str) -> bool {
-            let mut board = std::mem::take(&mut *self.instance.board());
-            !board.may_warn(subject, self.instance.started.elapsed())
-        }
     }
 
     async fn append(client: &Client, record: Record<'_>) -> Offset {
         let producer = client.producer().build().unwrap();
         Offset(producer.send(record).await.unwrap().await.unwrap().offset)
     }
+
+    #[track_caller]
+    fn assert_fails<T>(result: Result<T>, expected: &str) {
+        let error = result.err().expect("an error").to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+
+    const HALTED: &str = "halted because it is behind in rows/0";
 
     fn table(app: &App, rows: &Topic<String, String>) {
         app.table(rows).to(&Topic::text("out"));
@@ -253,40 +266,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_running_app_that_falls_behind_the_expired_deletes_warns() {
+    async fn a_running_app_that_falls_behind_the_expired_deletes_halts() {
         for program in [table, latest] {
             let rig = Rig::new(program).await;
             rig.commit(1).await;
             let mut watch = rig.watch().await;
-            assert!(!rig.has_warned("deletes of rows"));
 
             // It has caught up again when the check comes.
             rig.write_and_delete().await;
             rig.commit(3).await;
-            watch.check().await.unwrap();
-            assert!(rig.has_warned("deletes of rows"));
-            watch.check().await.unwrap();
-            assert!(!rig.has_warned("deletes of rows"));
+            assert_fails(watch.check().await, HALTED);
+            assert_fails(Deployment::new(&rig.instance, None).await, HALTED);
         }
     }
 
     #[tokio::test]
-    async fn a_first_read_warns_only_of_deletes_that_expire_meanwhile() {
+    async fn a_first_read_halts_only_for_deletes_that_expire_meanwhile() {
         let mut rig = Rig::new(table).await;
         rig.write_and_delete().await;
         rig.restart().await;
         rig.commit(1).await;
         rig.restart().await;
         let mut restarted = rig.watch().await;
-        assert!(!rig.has_warned("deletes of rows"));
 
         rig.write_and_delete().await;
-        restarted.check().await.unwrap();
-        assert!(rig.has_warned("deletes of rows"));
+        assert_fails(restarted.check().await, HALTED);
     }
 
     #[tokio::test]
-    async fn a_copy_that_falls_behind_in_a_whole_table_warns() {
+    async fn an_instance_that_falls_behind_in_a_whole_table_ends() {
         let rig = Rig::new(|app, rows| {
             app.table_everywhere(rows);
             app.stream(rows).to(&Topic::text("out"));
@@ -294,11 +302,10 @@ mod tests {
         let rig = rig.await;
         let mut watch = rig.watch().await;
         rig.write_and_delete().await;
-        for (position, is_behind) in [(1, true), (3, false)] {
-            let partition = partition_of(&"rows".into(), 0);
-            rig.instance.board().everywhere.insert(partition, position);
-            watch.check().await.unwrap();
-            assert_eq!(rig.has_warned("deletes of all of rows"), is_behind);
-        }
+        let partition = partition_of(&"rows".into(), 0);
+        rig.instance.board().everywhere.insert(partition.clone(), 1);
+        assert_fails(watch.check().await, "Restart the instance");
+        rig.instance.board().everywhere.insert(partition, 3);
+        watch.check().await.unwrap();
     }
 }

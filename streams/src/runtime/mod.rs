@@ -13,6 +13,7 @@ mod disk;
 mod everywhere;
 mod expired_deletes;
 mod first_records;
+mod halt;
 mod housekeeping;
 mod http;
 mod leftovers;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_client::{
     BatchBuilder, BatchEvent, NewRecord, Offset, Producer, RawClient, Record, StartOffset,
 };
-use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, task_key, topics};
+use highwater_streams_plan::{HALT_KEY, PLAN_KEY, Plan, TaskReport, task_key, topics};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -107,9 +107,10 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// Whether another instance has found misplaced keys that `own` ignores.
+    /// Whether the app is halted, or another instance has found misplaced keys that `own` ignores.
     pub(super) fn outdates(&self, own: &Plan) -> Result<bool> {
-        Ok(!self.plan.repartitioned.is_subset(&own.repartitioned))
+        let is_halted = self.value::<String>(HALT_KEY)?.is_some();
+        Ok(is_halted || !self.plan.repartitioned.is_subset(&own.repartitioned))
     }
 
     /// The last value of a key.

@@ -17,7 +17,7 @@ use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
 use super::{
-    Instance, Until, bounded, old_instances, superseded, topic_times, worker, young_tables,
+    Instance, Until, bounded, halt, old_instances, superseded, topic_times, worker, young_tables,
 };
 use crate::error::Result;
 use crate::host::Host;
@@ -94,6 +94,7 @@ pub(super) async fn run(
     stores: &Stores,
 ) -> Result<End> {
     let loading = async {
+        halt::check_offsets(instance, deployment).await?;
         let everywhere = EverywhereReader::load(instance, deployment).await?;
         let deletes = DeleteWatch::start(instance, deployment).await;
         deletes.map(|deletes| (everywhere, deletes))
@@ -131,7 +132,7 @@ pub(super) async fn run(
         Some(Err(error)) = workers.next() => Err(error),
         error = watchdog.until_stuck() => Err(error),
         never = publisher.run() => match never {},
-        never = deletes.run() => match never {},
+        error = deletes.until_overtaken() => Err(error),
         never = young_tables::watch(&session) => match never {},
         never = topic_times::follow(&session) => match never {},
     };

@@ -6,12 +6,11 @@ use std::time::Duration;
 use highwater_broker::Broker;
 use highwater_client::{ConfigChanges, Record};
 use highwater_streams::aggregate::count;
-use highwater_streams::{App, Backend, Client, Topic, at};
+use highwater_streams::{App, Backend, Topic, at};
 
-use super::past::attempt;
-use super::processes::{Process, broker_of_parent};
+use super::past::{attempt, command, reset};
 use super::savepoints::Savepoint;
-use super::{Cluster, PATIENCE, app, in_time, pair};
+use super::{Cluster, app, in_time, pair};
 use crate::fixture::text;
 
 /// Counts the people of each city.
@@ -84,19 +83,8 @@ async fn a_cleaned_state_log_restores_a_new_store_and_one_with_an_old_checkpoint
 }
 
 #[tokio::test]
-#[ignore = "the test below starts this in a process of its own"]
-async fn one_census() {
-    let Some(broker) = broker_of_parent() else {
-        return;
-    };
-    let client = Client::connect(&broker).await.unwrap();
-    let census = census(Backend::Memory).session_timeout(PATIENCE);
-    census.run_to_end_on(&client).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_start_and_a_restore_warn_of_unread_deletes_that_may_have_expired() {
-    const WARNING: &str = "is behind in in/0 by more than its delete.retention.ms";
+async fn unread_deletes_that_may_have_expired_halt_the_app_until_it_is_resumed_or_reset() {
+    const CAUSE: &str = "is behind in in/0 by more than that topic's delete.retention.ms";
     let cluster = cleaning_cluster().await;
     let changes = ConfigChanges::default()
         .set("cleanup.policy", "compact")
@@ -111,8 +99,7 @@ async fn a_start_and_a_restore_warn_of_unread_deletes_that_may_have_expired() {
     cluster.send_to("in", "ada", "oslo", at("10:00")).await;
     cluster.run(census(Backend::Memory)).await;
     // No pause is too long while nothing is unread.
-    let run = async || Process::warnings("compaction::one_census", &cluster).await;
-    assert!(!run().await.contains(WARNING));
+    cluster.run(census(Backend::Memory)).await;
     let saved = Savepoint::make(&cluster).await;
 
     let deleted = cluster.producer.send(Record::to("in").key("ada")).await;
@@ -120,8 +107,16 @@ async fn a_start_and_a_restore_warn_of_unread_deletes_that_may_have_expired() {
     cluster.send_to("in", "bob", "rome", at("10:00")).await;
     let is_cleaned = async || cluster.records("in").await.len() <= 1;
     highwater_kit::until("the delete to expire", is_cleaned).await;
-    assert!(run().await.contains(WARNING));
+    cluster.assert_refused(census(Backend::Memory), CAUSE).await;
+    cluster.assert_refused(census(Backend::Memory), CAUSE).await;
+    command(&cluster, "app resume app").await;
+    cluster.run(census(Backend::Memory)).await;
+    assert_eq!(cluster.shown("out").await, "oslo=1 rome=1");
+
     let restored = attempt(&cluster, &saved.line("restore")).await;
     assert!(restored.failures.is_empty(), "{:?}", restored.failures);
-    assert!(restored.notes.concat().contains(WARNING));
+    assert!(restored.notes.concat().contains(CAUSE));
+    cluster.assert_refused(census(Backend::Memory), CAUSE).await;
+    reset(&cluster, "earliest").await;
+    assert_eq!(cluster.run(census(Backend::Memory)).await.records, 1);
 }

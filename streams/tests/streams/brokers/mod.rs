@@ -12,6 +12,7 @@ mod disk;
 mod failures;
 mod fills;
 mod generated;
+mod halts;
 mod inputs;
 mod kills;
 mod many_tasks;

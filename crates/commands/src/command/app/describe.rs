@@ -39,6 +39,13 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         context
             .note("`app reset` or `app restore` has not finished, so no copy starts. Run it again");
     }
+    if let Some(cause) = app.halt() {
+        context.note(&format!(
+            "the app is halted because {}. Run `app reset` or `app restore`, or `app resume` to \
+             keep its state",
+            visible(cause.as_bytes())
+        ));
+    }
     let tasks = app.reports(&plan);
     let unused = plan.state.into_iter().filter(|(_, state)| !state.is_used);
     let described = Described {

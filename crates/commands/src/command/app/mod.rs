@@ -1,4 +1,4 @@
-//! `highwater app`: list, describe, reset, savepoint, restore, late, dead, delete.
+//! `highwater app`: list, describe, reset, savepoint, restore, resume, late, dead, delete.
 
 mod app_topics;
 mod copies;
@@ -15,6 +15,7 @@ mod rereading;
 mod rescale;
 mod reset;
 mod restore;
+mod resume;
 mod rows;
 mod saved_dead;
 mod savepoint;
@@ -46,6 +47,8 @@ pub(crate) enum Command {
     Savepoint(savepoint::Options),
     /// Set a stopped app back to a savepoint, with another number of tasks if you like
     Restore(restore::Options),
+    /// Let an app start again that has halted because its state may be wrong
+    Resume(resume::Options),
     /// Show the events that came too late
     Late(set_aside::Options),
     /// Show the records that could not be processed, or send them back
@@ -73,6 +76,7 @@ pub(crate) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Reset(options) => reset::run(options, context).await,
         Command::Savepoint(options) => savepoint::run(options, context).await,
         Command::Restore(options) => restore::run(options, context).await,
+        Command::Resume(options) => resume::run(options, context).await,
         Command::Late(options) => set_aside::run(options, topics::late, context).await,
         Command::Dead {
             options,

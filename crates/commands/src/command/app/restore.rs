@@ -9,9 +9,7 @@ use highwater_client::{
     Admin, Client, Error, Header, NewTopic, Offset, OffsetCommit, Producer, Record, TopicPartition,
 };
 use highwater_proto::CollectTree as _;
-use highwater_streams_plan::{
-    PLAN_KEY, Plan, UNFINISHED, expired_deletes_warning, progress, topics,
-};
+use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, expired_deletes_cause, progress, topics};
 use serde_json::json;
 
 use super::app_topics::existing_topics;
@@ -295,8 +293,8 @@ async fn warn_of_expired_deletes(
     let partitions = admin.topic(topic).await?.partitions;
     let mut saved = partitions.iter().zip(offsets);
     if let Some((of, _)) = saved.find(|(of, offset)| of.may_miss_deletes(Offset(**offset))) {
-        let warning = expired_deletes_warning(topic, of.partition);
-        warnings.note(&format!("warning: {warning}"));
+        let cause = expired_deletes_cause(topic, of.partition);
+        warnings.note(&format!("warning: the app will halt because {cause}"));
     }
     Ok(())
 }

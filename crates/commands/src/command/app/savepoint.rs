@@ -59,6 +59,11 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
     }
     let client = context.connect(&what).await?;
     let app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
+    if app.halt().is_some() {
+        let why = "it is halted, because its state may be wrong";
+        let remedy = format!("to keep that state: highwater app resume {}", app.name);
+        return Err(Failure::new(&what, why).remedy(remedy));
+    }
     let plan = app.plan(&what)?;
     if !(1..=VERSION).contains(&plan.version) {
         let why = match plan.version {

@@ -6,7 +6,9 @@ use highwater_client::{
     Admin, ApiError, Client, Error, Isolation, Reason, StartOffset, TopicDescription,
 };
 use highwater_proto::CollectTree as _;
-use highwater_streams_plan::{PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics};
+use highwater_streams_plan::{
+    HALT_KEY, PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -101,6 +103,11 @@ impl StoredApp {
             )
             .remedy("use a highwater that is as new as the app's library")
         })
+    }
+
+    /// Why its state may be wrong, if it is halted for that.
+    pub(super) fn halt(&self) -> Option<&str> {
+        self.records.get(HALT_KEY)?.as_str()
     }
 
     /// Whether a reset or a restore has begun and not ended.

@@ -71,7 +71,8 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 
 /// Shows the data loss, asks for confirmation, and recovers each partition separately.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let admin = context.connect(WHAT).await?.admin();
+    let client = context.connect(WHAT).await?;
+    let admin = client.admin();
     let lost = verified_plan(&admin, &options, context).await?;
     check_chosen(&options.keep, &lost)?;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
@@ -100,6 +101,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         options.consent.insist(WHAT, &question(&mendable))?;
     }
     let recovered = recover(&admin, mendable, context).await;
+    tell(apps.halt(&client, &recovered).await, context);
     restore_replicas(&admin, &recovered, context).await;
     if !are_coordinators_up {
         tell(

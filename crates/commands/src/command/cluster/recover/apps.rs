@@ -1,17 +1,17 @@
 //! What a recovery does to streams apps.
 //!
 //! An app commits its state, its offsets and its results together. A recovery sets only some of
-//! them back, and the app cannot tell. Its plan may be among the partitions without a leader, so
-//! only the names and owners of topics are used.
+//! them back, and the app cannot tell, so the command halts it. Its plan may be among the
+//! partitions without a leader, so only the names and owners of topics are used to find it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, OfflinePartition};
+use highwater_client::{Admin, Client, Error, OfflinePartition, Record};
 use highwater_proto::CollectTree as _;
 use highwater_proto::task::join_all;
-use highwater_streams_plan::topics;
+use highwater_streams_plan::{HALT_KEY, topics};
 use tokio::time::timeout;
 
 use super::groups::{AT_ONCE, PATIENCE};
@@ -143,6 +143,33 @@ impl Apps {
         hit.any(|it| it == app)
     }
 
+    /// Keeps the apps that the recovery has hit from running on. Returns a note about each.
+    pub(super) async fn halt(
+        &self,
+        client: &Client,
+        recovered: &[OfflinePartition],
+    ) -> Vec<String> {
+        let hit = self
+            .names()
+            .filter(|app| self.is_hit_by_any(app, recovered));
+        let notes = hit.map(async |app| {
+            let problem = match timeout(PATIENCE, store_halt(client, app)).await {
+                Ok(Ok(())) => {
+                    return format!(
+                        "app {app} is halted until `app restore`, `app reset` or `app resume`"
+                    );
+                }
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => format!("{} does not answer", topics::plan(app)),
+            };
+            format!(
+                "warning: app {app} could not be halted ({problem}), so it can go on with wrong \
+                 results. Stop it, and restore or reset it"
+            )
+        });
+        join_all(notes).await
+    }
+
     /// Names the apps, and what makes their results right again.
     pub(super) fn warning(&self, lost: &[OfflinePartition]) -> Option<String> {
         let hit = lost.iter().map(|it| self.hit_by(it));
@@ -172,8 +199,17 @@ impl Apps {
             )
         });
         Some(format!(
-            "results can be wrong afterwards, without an error, for {which}. {REMEDY}{}",
+            "results can be wrong afterwards for {which}. {REMEDY}{}",
             String::from_iter(plans)
         ))
     }
+}
+
+async fn store_halt(client: &Client, app: &str) -> Result<(), Error> {
+    let producer = client.producer().override_owner().build()?;
+    let topic = topics::plan(app);
+    let cause = "a recovery has set back a part of its state, offsets or results";
+    let cause = serde_json::json!(cause).to_string();
+    let record = Record::to(&topic).key(HALT_KEY).value(&cause);
+    producer.send(record).await?.await.map(drop)
 }

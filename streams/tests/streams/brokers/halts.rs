@@ -1,0 +1,130 @@
+//! Apps whose state may be wrong, and the records that an app must keep.
+
+use highwater_client::{ConfigChanges, Record};
+use highwater_kit::{embedded, in_time};
+use highwater_streams::{App, Error, Topic};
+use highwater_streams_plan::HALT_KEY;
+
+use super::past::{attempt, change_plan, command, reset};
+use super::{Cluster, app, runs, until};
+use crate::fixture::text;
+
+fn counting() -> App {
+    let app = app();
+    app.stream(&text("in")).count().to(&Topic::json("out"));
+    app
+}
+
+/// Runs `counting` for two events, and then recovers `topic` from a replica that has missed the
+/// second. Also returns the other brokers, which must keep running.
+async fn cluster_after_recovery_of(topic: &str) -> (Cluster, embedded::Cluster) {
+    let mut others = embedded::Cluster::new(5, 3, |_, config| config.groups.coordinators = 1);
+    let first = others.builder(1).start();
+    let (first, ()) = tokio::join!(first, others.start_all(&[2, 3]));
+    let mut cluster = Cluster::of(vec![first.unwrap()], 1).await;
+    cluster.send(&["a"]).await;
+    cluster.run(counting()).await;
+
+    others.start_all(&[4, 5]).await;
+    let line = format!("cluster move {topic} 0 --to 4,5,3 --wait");
+    let is_moved = async || attempt(&cluster, &line).await.failures.is_empty();
+    highwater_kit::until("the move", is_moved).await;
+    others.stop(3).await;
+    cluster.send(&["a"]).await;
+    cluster.run(counting()).await;
+
+    others.stop_all(&[4, 5]).await;
+    others.restart(3).await;
+    let admin = cluster.client.admin();
+    for lost in [4, 5] {
+        let is_replaced = async || admin.replace_broker(lost, false).await.is_ok();
+        highwater_kit::until("the broker to count as lost", is_replaced).await;
+    }
+    let line = format!("cluster recover {topic} --yes");
+    let is_recovered = async || {
+        let outcome = attempt(&cluster, &line).await;
+        outcome.failures.is_empty() && outcome.json.is_some_and(|json| json.contains(topic))
+    };
+    highwater_kit::until("the recovery", is_recovered).await;
+    // The old producer would fail, because its last record is gone.
+    cluster.producer = cluster.client.producer().build().unwrap();
+    (cluster, others)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_app_that_has_read_beyond_the_end_of_its_input_stays_halted_until_a_reset() {
+    let (cluster, _others) = cluster_after_recovery_of("in").await;
+    let cause = "has set that partition back to 1";
+    cluster.assert_refused(counting(), cause).await;
+
+    // The offset is in the partition again, but the app would skip a record.
+    cluster.send(&["a", "a"]).await;
+    cluster.assert_refused(counting(), cause).await;
+    let notes = attempt(&cluster, "app describe app").await.notes.concat();
+    assert!(notes.contains(cause), "{notes}");
+    let folder = tempfile::tempdir().unwrap();
+    let savepoint = format!("app savepoint app {}/file", folder.path().display());
+    let failures = format!("{:?}", attempt(&cluster, &savepoint).await.failures);
+    assert!(failures.contains("it is halted"), "{failures}");
+
+    reset(&cluster, "earliest").await;
+    assert_eq!(cluster.run(counting()).await.records, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_halts_the_app_whose_results_it_has_lost() {
+    let (cluster, _others) = cluster_after_recovery_of("out").await;
+    let cause = "halted because a recovery has set back";
+    cluster.assert_refused(counting(), cause).await;
+}
+
+#[tokio::test]
+async fn a_running_instance_ends_when_the_app_is_halted_and_starts_after_a_resume() {
+    let cluster = Cluster::new(1).await;
+    let mut instance = cluster.start(counting()).await;
+    until(&mut instance, runs(1)).await;
+    let producer = cluster.client.producer().override_owner().build().unwrap();
+    let record = Record::to("app-plan").key(HALT_KEY).value(r#""of a test""#);
+    producer.send(record).await.unwrap().await.unwrap();
+    let error = in_time(instance.wait()).await.unwrap_err();
+    assert!(
+        matches!(&error, Error::Halted { cause, .. } if cause == "of a test"),
+        "{error}"
+    );
+
+    command(&cluster, "app resume app").await;
+    cluster.send(&["a"]).await;
+    cluster.run(counting()).await;
+    assert_eq!(cluster.shown("out").await, "a=1");
+}
+
+#[tokio::test]
+async fn dead_letters_expire_only_if_the_user_has_chosen_that() {
+    const WEEK: &str = "604800000";
+    let failing = || {
+        let app = app();
+        let events = app.stream(&text("in"));
+        events
+            .try_map(|_| Err::<String, _>("a bug"))
+            .to(&text("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    let admin = cluster.client.admin().override_owner();
+    let retention = async || admin.topic("app-dead").await.unwrap().configs["retention.ms"].clone();
+    cluster.send(&["a"]).await;
+    cluster.run(failing()).await;
+    assert_eq!(retention().await, "-1");
+
+    for (chosen, is_upgrade, expected) in [
+        (WEEK, true, "-1"),
+        (WEEK, false, WEEK),
+        ("86400000", true, "86400000"),
+    ] {
+        let changes = ConfigChanges::new().set("retention.ms", chosen);
+        admin.alter_topic("app-dead", changes).await.unwrap();
+        change_plan(&cluster, |plan| plan.version -= u32::from(is_upgrade)).await;
+        cluster.run(failing()).await;
+        assert_eq!(retention().await, expected);
+    }
+}
