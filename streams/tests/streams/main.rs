@@ -19,6 +19,7 @@ mod mistakes;
 mod operators;
 mod order;
 mod patterns;
+mod paused_producers;
 mod pictures;
 #[path = "../../examples/support/mod.rs"]
 #[expect(dead_code, reason = "the command line of the examples")]
