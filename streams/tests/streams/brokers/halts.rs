@@ -115,6 +115,11 @@ async fn dead_letters_expire_only_if_the_user_has_chosen_that() {
     cluster.send(&["a"]).await;
     cluster.run(failing()).await;
     assert_eq!(retention().await, "-1");
+    let notes = async || attempt(&cluster, "app describe app").await.notes.concat();
+    let discard = "topic trim app-dead --before end --override-owner";
+    assert!(notes().await.contains(discard));
+    command(&cluster, &format!("{discard} --yes")).await;
+    assert_eq!(notes().await, "");
 
     for (chosen, is_upgrade, expected) in [
         (WEEK, true, "-1"),

@@ -3,7 +3,7 @@
 use clap::Args;
 use highwater_client::age::{since, span};
 use highwater_diagnosis::now_ms;
-use highwater_streams_plan::{Stage, TaskReport, TaskStatus};
+use highwater_streams_plan::{Stage, TaskReport, TaskStatus, topics};
 use highwater_terminal::{Summary, Table, human_bytes, visible};
 use jiff::Timestamp;
 use serde::Serialize;
@@ -46,6 +46,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
             visible(cause.as_bytes())
         ));
     }
+    note_kept_records(&app, context);
     let tasks = app.reports(&plan);
     let unused = plan.state.into_iter().filter(|(_, state)| !state.is_used);
     let described = Described {
@@ -56,6 +57,21 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         unused_state: unused.map(|(step, _)| step).collect(),
     };
     context.answer(|| text(&described, now_ms()), || &described)
+}
+
+/// Late events and dead letters do not expire, so somebody has to discard them.
+fn note_kept_records(app: &StoredApp, context: &CommandContext) {
+    for name in [topics::late(&app.name), topics::dead(&app.name)] {
+        let Some(topic) = app.topic(&name) else {
+            continue;
+        };
+        if topic.partitions.iter().any(|it| it.start < it.end) {
+            context.note(&format!(
+                "{name} keeps records. To discard them once they are handled: highwater topic \
+                 trim {name} --before end --override-owner"
+            ));
+        }
+    }
 }
 
 fn text(app: &Described, now_ms: i64) -> String {
