@@ -263,8 +263,10 @@ async fn check_placement(
              topic leads their events past their state",
             stage.name
         );
-        // Beyond a few stray keys, the producers place keys by another rule.
-        if misplaced * 10 > keys {
+        // A change of the program may leave a few stray keys behind. The app itself must not.
+        let is_automatic = !instance.board().misplaced.is_empty();
+        let tolerated = if is_automatic { 0 } else { keys / 10 };
+        if misplaced > tolerated {
             return Err(Error::Incompatible(format!(
                 "{problem}. To move the state, run `highwater app savepoint`, and `restore \
                  --tasks` with another number than {}",

@@ -1,7 +1,7 @@
 //! Inputs whose keys are not in the partitions that murmur2 gives for them.
 
 use highwater_client::{Record, partition_of_key};
-use highwater_streams::{App, Topic, at};
+use highwater_streams::{App, Time, Topic, at};
 use highwater_streams_plan::{PLAN_KEY, Plan};
 
 use super::past::change_plan;
@@ -17,11 +17,24 @@ fn counting(input: &Topic<String, String>) -> App {
     app
 }
 
-/// Sends a key to the partition that is `shift` places behind its own, of two.
+fn lookup(rows: &Topic<String, String>) -> App {
+    let app = app();
+    let rows = app.table(rows);
+    let events = app.stream(&text("in"));
+    let found = events.with_table(&rows, |_, row| row.cloned());
+    found.to(&text("out"));
+    app
+}
+
 async fn send_shifted(cluster: &Cluster, topic: &str, key: &str, shift: u32) {
+    send_shifted_at(cluster, topic, key, shift, at("10:00")).await;
+}
+
+/// Sends a key to the partition that is `shift` places behind its own, of two.
+async fn send_shifted_at(cluster: &Cluster, topic: &str, key: &str, shift: u32, time: Time) {
     let partition = (partition_of_key(key.as_bytes(), 2) + shift) % 2;
     let record = Record::to(topic).partition(partition).key(key).value(key);
-    let record = record.timestamp_ms(at("10:00").as_millis());
+    let record = record.timestamp_ms(time.as_millis());
     cluster.producer.send(record).await.unwrap().await.unwrap();
 }
 
@@ -41,14 +54,41 @@ async fn a_join_is_right_if_another_partitioner_has_placed_either_side() {
                 send_shifted(&cluster, topic, key, u32::from(topic == misplaced)).await;
             }
         }
-        let app = app();
-        let rows = app.table(&text("rows"));
-        let events = app.stream(&text("in"));
-        let found = events.with_table(&rows, |_, row| row.cloned());
-        found.to(&text("out"));
-        cluster.run(app).await;
+        cluster.run(lookup(&text("rows"))).await;
         assert_eq!(cluster.shown("out").await, "a=a b=b c=c d=d e=e f=f");
         assert_eq!(repartitioned(&cluster).await, [misplaced]);
+    }
+}
+
+#[tokio::test]
+async fn old_events_find_a_table_that_is_loaded_first_if_either_side_is_repartitioned() {
+    for misplaced in ["in", "rows"] {
+        let cluster = Cluster::new(2).await;
+        cluster.create("rows", 2).await;
+        for (topic, time) in [("in", at("09:00")), ("rows", at("10:00"))] {
+            for key in KEYS {
+                send_shifted_at(&cluster, topic, key, u32::from(topic == misplaced), time).await;
+            }
+        }
+        cluster.run(lookup(&text("rows").load_first())).await;
+        assert_eq!(cluster.shown("out").await, "a=a b=b c=c d=d e=e f=f");
+    }
+}
+
+#[tokio::test]
+async fn a_running_lookup_finds_rows_that_another_partitioner_places() {
+    for rows in [text("rows"), text("rows").load_first()] {
+        let cluster = Cluster::new(2).await;
+        cluster.create("rows", 2).await;
+        send_shifted(&cluster, "rows", "a", 0).await;
+        send_shifted(&cluster, "in", "a", 0).await;
+        let mut instance = cluster.start(lookup(&rows)).await;
+        cluster.await_output("a=a").await;
+
+        send_shifted_at(&cluster, "rows", "b", 1, at("10:01")).await;
+        until(&mut instance, |status| status.misplaced > 0).await;
+        send_shifted_at(&cluster, "in", "b", 0, at("10:02")).await;
+        cluster.await_output("a=a b=b").await;
     }
 }
 
@@ -111,6 +151,9 @@ async fn all_instances_follow_the_one_that_meets_a_misplaced_key() {
 async fn an_app_that_has_stored_misplaced_state_stops_unless_it_trusts_the_partitioning() {
     let cluster = Cluster::new(2).await;
     let trusted = text("in").trust_partitioning();
+    for key in 0..20 {
+        send_shifted(&cluster, "in", &key.to_string(), 0).await;
+    }
     send_shifted(&cluster, "in", "a", 1).await;
     cluster.run(counting(&trusted)).await;
     assert!(repartitioned(&cluster).await.is_empty());
@@ -119,7 +162,7 @@ async fn an_app_that_has_stored_misplaced_state_stops_unless_it_trusts_the_parti
     let remedy = "`Topic::trust_partitioning` lets the app go on";
     cluster.assert_refused(counting(&text("in")), remedy).await;
     cluster.run(counting(&trusted)).await;
-    assert_eq!(cluster.shown("out").await, "a=2");
+    assert_eq!(cluster.table("out").await["a"], "2");
 
     // Under a plan of an earlier version no further record is needed.
     change_plan(&cluster, |plan| plan.version -= 1).await;
