@@ -18,6 +18,9 @@ use crate::{
 /// Some events have no record: results of windows, matches and changes of a table.
 /// If a function fails for one of them, the app always ends with
 /// [`Error::Step`], and the corrected program gets the event again.
+///
+/// A record that makes a function panic is dropped at the last operator on its way that waits for
+/// order, or for its whole stage if there is none. Earlier operators and other branches keep it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnUnreadable {
     /// It goes to the topic `<app>-dead`. The app ends only if more records go there than
@@ -169,8 +172,8 @@ impl App {
     /// Reads each record of a topic as an event.
     ///
     /// Operators that work by key expect each record in the partition that murmur2 gives for its
-    /// key, as with Highwater's and Kafka's Java producer. The app warns of records that are
-    /// elsewhere. See [`Topic::repartition`].
+    /// key, as with Highwater's and Kafka's Java producer. If a record is elsewhere, the app
+    /// repartitions the topic. See [`Topic::repartition`].
     ///
     /// A record whose value is null goes to the dead topic, unless the topic has
     /// [`Topic::skip_nulls`].

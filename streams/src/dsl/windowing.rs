@@ -36,7 +36,8 @@ impl<K: Key, V: Value + Stored> Windowing<K, V> {
     }
 
     /// An aggregate of the values in each window. Windows that close together give their results
-    /// in the order of their ends, and then of their first events.
+    /// in the order of their ends, and then of the arrival of their first events. A later operator
+    /// that depends on order takes those of one end by key.
     pub fn aggregate<A: Aggregate<V>>(&self, aggregate: A) -> Stream<K, Windowed<A::Output>> {
         let is_first = !self.has_aggregate.replace(true);
         let node = window::node::<K, V, A>(self.input.clone(), self.windows, aggregate, is_first);

@@ -93,7 +93,10 @@ impl<W> Context<'_, W> {
         (self.emit)(value);
     }
 
-    /// Has [`Process::on_timer`] called for this key when the watermark reaches `time`.
+    /// Has [`Process::on_timer`] called for this key before the first event whose own watermark has
+    /// reached `time`, or without one once no earlier event can come. A partition that is quiet
+    /// holds the timer back for a second, or for its [`Topic::max_delay`](crate::Topic::max_delay),
+    /// after the other partitions have passed it.
     ///
     /// Timers are state, and survive restarts. A key has at most one timer for each time. A timer
     /// can only set later timers, and none once the input has ended.
