@@ -122,7 +122,7 @@ async fn a_reset_to_the_end_skips_events_but_no_rows_of_a_table() {
     }
     let records_read = async || {
         let app = App::new("lookup").workers(1).state(Backend::Memory);
-        let rows = app.table(&Topic::<String, _>::text("rows"));
+        let rows = app.table(&Topic::<String, _>::text("rows").starts_empty());
         app.stream(&Topic::<String, _>::text("events"))
             .with_table(&rows, |_, row| row.cloned())
             .to(&Topic::json("found"));
@@ -142,7 +142,7 @@ async fn a_new_lookup_gets_its_rows_after_a_seek_past_deleted_events() {
     let cluster = Client::connect(address).await.unwrap();
     let program = |looks_up: bool| {
         let app = App::new("lookup").workers(1).state(Backend::Memory);
-        let rows = app.table(&Topic::<String, _>::text("rows"));
+        let rows = app.table(&Topic::<String, _>::text("rows").starts_empty());
         let events = app.stream(&Topic::<String, _>::text("events"));
         let events = events.with_table(&rows, |event, _| Some(event));
         if looks_up {
