@@ -75,6 +75,11 @@ impl<'de> Visitor<'de> for Outline {
         Ok(Self { nulls: 1, ..self })
     }
 
+    /// A null whose depth was noted.
+    fn visit_some<D: Deserializer<'de>>(self, reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_any(self)
+    }
+
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut elements: A) -> Result<Self, A::Error> {
         while let Some(element) = elements.next_element()? {
             self.add(element);
