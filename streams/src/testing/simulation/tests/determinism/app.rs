@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::functions::{
     Actions, FEW, FIRST_CLOSING_KEY, begins_match, change_as_value, class_of, digest, ends_match,
     expand, joined_row, key_of, late_value, mix, on_event, on_timer, pair, passes, row_or_delete,
+    salted_key,
 };
 use super::program::{
     Aggregation, ExpireAfter, Find, InTimeOrder, Join, Operator, Program, Shape, Side, Step,
@@ -98,7 +99,9 @@ impl Builder<'_> {
                 passed
             }
             Operator::FlatMap => input(0).flat_map(expand),
-            Operator::KeyBy => input(0).key_by(key_of).named(name),
+            Operator::KeyBy(salt) => input(0)
+                .key_by(move |value| salted_key(*value, salt))
+                .named(name),
             Operator::Merge => input(0).merge(&input(1)).named(name),
             Operator::MapAsync => {
                 let calls = Calls::at_most(4).timeout(Duration::from_hours(1));

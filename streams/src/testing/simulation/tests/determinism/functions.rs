@@ -32,6 +32,10 @@ pub(super) fn key_of(value: &i64) -> u32 {
     KEYS[usize::try_from(value / 7).unwrap() % KEYS.len()]
 }
 
+pub(super) fn salted_key(value: i64, salt: i64) -> u32 {
+    key_of(&(value * salt % 101))
+}
+
 /// The rank for `top` and the thing for `distinct`. Many values have the same.
 pub(super) fn class_of(value: &i64) -> i64 {
     value % 4

@@ -13,7 +13,7 @@ mod windows;
 use std::collections::BTreeMap;
 
 use super::functions::{
-    FIRST_CLOSING_KEY, change_as_value, expand, key_of, late_value, passes, row_or_delete,
+    FIRST_CLOSING_KEY, change_as_value, expand, late_value, passes, row_or_delete, salted_key,
 };
 use super::input::Record;
 use super::outcome::Outcome;
@@ -220,7 +220,7 @@ impl Traits {
             | Operator::FilterRows => {
                 traits = first;
             }
-            Operator::KeyBy | Operator::Merge => traits.is_mixed = true,
+            Operator::KeyBy(_) | Operator::Merge => traits.is_mixed = true,
             Operator::Deduplicate { .. } => traits.is_mixed = first.is_mixed,
             Operator::Lookup if inputs[1].versions.is_none() => traits = first,
             Operator::Lookup | Operator::SortByTime | Operator::Window(_) | Operator::Find(_) => {
@@ -328,9 +328,9 @@ impl Oracle<'_> {
                     |event: Event| expand(event.value).into_iter().map(move |v| event.with(v));
                 each.flat_map(parts).collect()
             }
-            Operator::KeyBy => {
+            Operator::KeyBy(salt) => {
                 let rekey = |event: Event| Event {
-                    key: key_of(&event.value),
+                    key: salted_key(event.value, salt),
                     ..event
                 };
                 each.map(rekey).collect()

@@ -86,7 +86,8 @@ pub(super) enum Operator {
     /// The second branch of a `split`.
     Split,
     FlatMap,
-    KeyBy,
+    /// The number selects one of several functions, so that a second `key_by` mixes keys again.
+    KeyBy(i64),
     Merge,
     MapAsync,
     Deduplicate {
@@ -211,8 +212,14 @@ impl Program {
             steps: Vec::new(),
             publishes_watermarks: random.random(),
         };
-        for _ in 0..random.random_range(2..=7) {
+        for _ in 0..random.random_range(1..=6) {
             program.grow(random);
+        }
+        for index in 0..program.steps.len() {
+            let is_last = program.readers(index).next().is_none();
+            if is_last && !program.steps[index].operator.ends_chain() && random.random() {
+                program.hash_in_order(random, index);
+            }
         }
         for index in 0..program.steps.len() {
             let is_last = program.readers(index).next().is_none();
@@ -261,6 +268,15 @@ impl Program {
         if operator.expires_rows() || (has_changes && random.random_ratio(1, 4)) {
             self.push(Operator::Changes, vec![index]);
         }
+    }
+
+    /// Adds a `fold` across keys, whose rows show the order of all results of a step.
+    fn hash_in_order(&mut self, random: &mut StdRng, mut index: usize) {
+        if self.steps[index].operator.gives_table() {
+            index = self.push(Operator::Changes, vec![index]);
+        }
+        index = self.key_by(random, index);
+        self.push(Operator::Aggregate(Aggregation::Fold, None), vec![index]);
     }
 
     fn stream_operator(&mut self, random: &mut StdRng) -> (Operator, Vec<usize>) {
@@ -365,10 +381,23 @@ impl Program {
             Some(index) => *index,
             None => self.source(2 * random.random_range(0..2) + usize::from(is_table)),
         };
-        if !is_table && random.random_ratio(1, 3) {
-            return self.push(Operator::KeyBy, vec![index]);
+        match random.random_range(0..12) {
+            0..3 if !is_table => self.key_by(random, index),
+            3 if !is_table => self.scatter(random, index),
+            _ => index,
         }
-        index
+    }
+
+    fn key_by(&mut self, random: &mut StdRng, index: usize) -> usize {
+        self.push(Operator::KeyBy(random.random_range(1..100)), vec![index])
+    }
+
+    /// Sends the results of one event through different tasks, from which they meet again.
+    fn scatter(&mut self, random: &mut StdRng, mut index: usize) -> usize {
+        index = self.push(Operator::FlatMap, vec![index]);
+        index = self.key_by(random, index);
+        index = self.push(Operator::MapAsync, vec![index]);
+        self.key_by(random, index)
     }
 
     fn source(&mut self, topic: usize) -> usize {
