@@ -2,7 +2,7 @@
 
 use super::super::functions::{begins_match, digest, ends_match, pair};
 use super::super::program::{Find, Join, Side};
-use super::{Context, Either, Event, interleave, key_bytes, sorted};
+use super::{Cause, Context, Either, Event, Position, interleave, key_bytes, sorted};
 use crate::LateReason;
 
 pub(super) fn deduplicate(context: &Context, events: &[Event], span_ms: i64) -> Vec<Event> {
@@ -134,7 +134,10 @@ pub(super) fn find(context: &mut Context, events: &[Event], find: Find) -> Vec<E
     }
     attempts.sort_by_key(|first| (first.time_ms, key_bytes(first.key)));
     let at_deadline = attempts.iter().map(|first| Event {
-        position: context.retimed(first.time_ms + find.within_ms),
+        position: Position {
+            stream_time_ms: first.time_ms + find.within_ms,
+            cause: Cause::Timer { step: context.step },
+        },
         key: first.key,
         value: digest([first.value]),
         time_ms: first.time_ms + find.within_ms,
