@@ -43,9 +43,9 @@ impl<K: Key> RowTimes<K> {
     }
 }
 
-/// An input of a join of tables or a `regroup`. With `in_time_order` its changes are sorted by time.
-/// The last change of a key still wins, so the sort must not swap two that build on each other.
-/// Therefore their times never fall. Otherwise this does nothing, and has no cache.
+/// An input of a join of tables or a `regroup`. With `in_time_order` its changes are sorted by
+/// time. The last change of a key still wins, so the sort must not swap two that build on each
+/// other. Therefore their times never fall. Otherwise this does nothing, and has no cache.
 pub(super) struct RisingTimes<K>(Option<Cache<K, (Time, bool), ()>>);
 
 impl<K: Key> RisingTimes<K> {

@@ -1,4 +1,5 @@
-//! Passes on the changes of a table: each, or only the newest of a key once a commit or an interval.
+//! Passes on the changes of a table: each, or only the newest of a key once a commit or an
+//! interval.
 
 use std::time::Duration;
 

@@ -164,9 +164,9 @@ impl Pass<'_> {
     }
 }
 
-/// Whether a record that has made operator `failed` panic is dropped at `step`: at the last operator
-/// on its way that sorts, or at its source if there is none. A commit may come while a sorter holds
-/// the event, so the operators before that one must keep the record in every run.
+/// Whether a record that has made operator `failed` panic is dropped at `step`: at the last
+/// operator on its way that sorts, or at its source if there is none. A commit may come while a
+/// sorter holds the event, so the operators before that one must keep the record in every run.
 pub(super) fn is_dropped_at(steps: &[PlannedStep], step: usize, failed: usize) -> bool {
     if step == failed {
         return true;

@@ -279,8 +279,8 @@ impl Task {
         }
     }
 
-    /// Lets its quiet and ended inputs follow the others. `all_have_ended` if a bounded run has read
-    /// all input topics, and `newest` has their last positions.
+    /// Lets its quiet and ended inputs follow the others. `all_have_ended` if a bounded run has
+    /// read all input topics, and `newest` has their last positions.
     pub(crate) fn follow(&mut self, newest: &Newest, all_have_ended: bool, now: Now) {
         let steps = &self.effects.plan.stages[self.id.stage].steps;
         for input in &mut self.inputs {

@@ -226,7 +226,8 @@ impl Simulation {
 
     /// Works and commits until nothing more happens.
     pub(super) fn settle(&mut self) -> Result<()> {
-        // A partition may follow the clock without a commit, and others follow it in the next round.
+        // A partition may follow the clock without a commit, and others follow it in the next
+        // round.
         while self.commit(Announce::Changes)? || self.commit(Announce::Changes)? {}
         Ok(())
     }
