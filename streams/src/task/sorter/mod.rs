@@ -14,7 +14,7 @@ mod queue;
 use highwater_streams_plan::held::block_prefix;
 
 pub(crate) use self::block::Sources;
-use self::gate::{Decision, Gate};
+use self::gate::{Decision, First, Gate};
 pub(crate) use self::gate::{Due, Fired};
 use self::queue::Queue;
 use super::{Event, Pass, Setup, Side, StateLog};
@@ -109,7 +109,12 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
             self.left.load_due(pass, &self.gate)?;
             self.right.load_due(pass, &self.gate)?;
             let first = match (self.left.first(pass), self.right.first(pass)) {
-                (Some(left), Some(right)) if left.order.cause() < right.order.cause() => Some(left),
+                (Some(left), Some(right))
+                    if left.order.cause() < right.order.cause()
+                        && !self.awaits_own_change(&left, &right) =>
+                {
+                    Some(left)
+                }
                 (left, right) => right.or(left),
             };
             let is_left = first.as_ref().is_some_and(|first| first.is_left);
@@ -131,6 +136,21 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
                 return Ok(Some(Next::Event(side)));
             }
         }
+    }
+
+    /// Whether the left event is a straggler, and an earlier operator has moved a result of its
+    /// record to a later position. A lookup must still come after that change.
+    #[inline]
+    fn awaits_own_change(&self, left: &First<'_>, right: &First<'_>) -> bool {
+        if !right.order.position.by_clock || left.is_held || right.is_held {
+            return false;
+        }
+        let Some(event) = self.left.arrived().next() else {
+            return false;
+        };
+        let arrived = self.right.arrived();
+        let mut moved = arrived.take_while(|change| change.order.position.by_clock);
+        moved.any(|change| change.origin.has_same_record(event.origin))
     }
 
     /// The order key of what the operator has taken last.

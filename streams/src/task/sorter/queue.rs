@@ -135,6 +135,11 @@ impl<K: Key, V: Stored> Queue<K, V> {
         self.runs.is_empty()
     }
 
+    /// The events of this pass that are not released yet.
+    pub(super) fn arrived(&self) -> impl Iterator<Item = &Event<K, V>> {
+        self.arrived.iter()
+    }
+
     #[inline]
     pub(super) fn pop_arrived(&mut self) -> Option<Event<K, V>> {
         self.arrived.pop_front()
