@@ -55,6 +55,15 @@ impl Notes {
             let note = format!("step `{step}` takes {} ms for an event", time.as_millis());
             self.slow = Some((note, instance.now().elapsed));
         }
+        if counts.stragglers > 0 {
+            let stage = &session.plan().stages[id.stage].name;
+            let message = format_args!(
+                "stage `{stage}` got events after it had passed their place in the order, so its \
+                 results may differ from those of a rerun. If producers lag behind each other by \
+                 more than a second, set `Topic::max_delay`"
+            );
+            instance.warn(&format!("stragglers of stage {}", id.stage), message);
+        }
         if let Some(note) = &counts.left_out {
             instance.warn("left out", note);
         }
