@@ -9,7 +9,7 @@ use rand::prelude::*;
 
 use super::{Cluster, app, in_time, pair, until};
 
-const PARTITIONS: u32 = 4;
+const PARTITIONS: u32 = 2;
 const RECORDS: u32 = 240;
 const USERS: u32 = 12;
 const TEAMS: u32 = 3;
@@ -263,4 +263,25 @@ async fn operators_answer_beside_an_empty_partition() {
         assert_eq!(pair(&record), ("a".to_owned(), answer.to_owned()));
     }
     assert_eq!(instance.stop().await.unwrap().stragglers, 0);
+}
+
+#[tokio::test]
+async fn a_straggler_finds_the_change_that_its_own_record_has_caused() {
+    let counting = || {
+        let app = app();
+        let events = app.stream(&Topic::<String, String>::text("in"));
+        let all = events.key_by(|_| "all".to_owned());
+        let counts = all.count().map(|_, count| count.to_string());
+        look_up(&all, &counts, "out");
+        app
+    };
+    let cluster = Cluster::new(2).await;
+    cluster.send_to("in", "a", "w", at("10:05")).await;
+    cluster.catch_up(counting()).await;
+    for value in ["x", "y", "z"] {
+        // This key is in the other partition.
+        cluster.send_to("in", "d", value, at("10:00")).await;
+    }
+    assert!(cluster.catch_up(counting()).await.stragglers > 0);
+    assert_eq!(cluster.shown("out").await, "w=1 x=2 y=3 z=4");
 }

@@ -22,6 +22,8 @@ use crate::fixture::seconds;
 
 const KEYS: u64 = 20;
 const NUMBERS: u64 = 1000;
+/// This many consecutive numbers of a key come in any order.
+const SHUFFLED: usize = 10;
 const WINDOW_SECONDS: u64 = 100;
 /// More kills are spread over several runs, each with a broker of its own.
 const KILLS_PER_RUN: u64 = 50;
@@ -104,7 +106,7 @@ async fn run_with_kills(kills: u64, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut places = Vec::from_iter(0..NUMBERS);
     places
-        .chunks_mut(10)
+        .chunks_mut(SHUFFLED)
         .for_each(|near| near.shuffle(&mut random));
     let numbers = Vec::from_iter(
         places
@@ -120,11 +122,15 @@ async fn run_with_kills(kills: u64, seed: u64) {
     let mut output = cluster.follow("out").await;
     let start = || Process::start("kills::copy", &cluster, cache.path());
     let mut copies = [(); 2].map(|()| start());
+    // A pause within the shuffled numbers would make stragglers of the rest.
+    let groups = places.len() / SHUFFLED;
+    let group_size = numbers.len() / groups;
     for (round, fault) in faults.iter().enumerate() {
-        let share = &numbers
-            [numbers.len() * round / faults.len()..numbers.len() * (round + 1) / faults.len()];
+        let first = groups * round / faults.len();
+        let end = groups * (round + 1) / faults.len();
+        let share = &numbers[first * group_size..end * group_size];
         // The fault comes when the first numbers are through, and the others are on their way.
-        let (early, rest) = share.split_at(random.random_range(1..share.len()));
+        let (early, rest) = share.split_at(random.random_range(1..=end - first) * group_size);
         feed(&cluster, early).await;
         in_time(output.recv()).await.unwrap();
         feed(&cluster, rest).await;
@@ -143,7 +149,14 @@ async fn run_with_kills(kills: u64, seed: u64) {
     println!("the output is exact after {kills} kills with seed {seed}");
 }
 
+/// The numbers become visible together, so none is a straggler on a busy machine.
 async fn feed(cluster: &Cluster, numbers: &[u64]) {
+    if numbers.is_empty() {
+        return;
+    }
+    let producer = cluster.client.producer().transactional("feed");
+    let producer = producer.await.unwrap();
+    let transaction = producer.transaction().await.unwrap();
     for number in numbers {
         let (key, value, time) = (
             key_of(*number),
@@ -154,9 +167,9 @@ async fn feed(cluster: &Cluster, numbers: &[u64]) {
             .key(&key)
             .value(&value)
             .timestamp_ms(time.as_millis());
-        drop(cluster.producer.send(record).await.unwrap());
+        drop(transaction.send(record).await.unwrap());
     }
-    cluster.producer.flush().await.unwrap();
+    transaction.commit().await.unwrap();
 }
 
 async fn by_key(cluster: &Cluster, topic: &str) -> BTreeMap<String, Vec<String>> {

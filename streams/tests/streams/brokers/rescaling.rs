@@ -23,9 +23,9 @@ async fn the_entry_of_the_task_that_murmur2_gives_survives_another_of_its_key() 
         let record = Record::to("in").partition(partition).key(key).value("");
         cluster.producer.send(record).await.unwrap().await.unwrap();
     };
-    let counting = || {
+    let counting = |input: Topic<String, String>| {
         let app = app();
-        app.stream(&text("in")).count().to(&Topic::json("out"));
+        app.stream(&input).count().to(&Topic::json("out"));
         app
     };
     for home in [0, 1] {
@@ -33,14 +33,14 @@ async fn the_entry_of_the_task_that_murmur2_gives_survives_another_of_its_key() 
             send(partition, &key(home)).await;
         }
     }
-    cluster.run(counting()).await;
+    cluster.run(counting(text("in").trust_partitioning())).await;
     let saved = Savepoint::make(&cluster).await;
     let said = attempt(&cluster, &(saved.line("restore") + " --tasks 3")).await;
     assert!(format!("{:?}", said.notes).contains("murmur2"));
     for home in [0, 1] {
         send(home, &key(home)).await;
     }
-    cluster.run(counting()).await;
+    cluster.run(counting(text("in"))).await;
     let counts = Topic::<String, u64>::json("out");
     let counts = TableReader::open(&cluster.client, &counts).await.unwrap();
     for home in [0, 1] {

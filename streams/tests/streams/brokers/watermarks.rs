@@ -167,7 +167,8 @@ async fn no_step_waits_for_a_task_that_only_the_last_program_had() {
 /// the events reach keeps the table from moving time.
 fn versioned_lookups(names: &[&str]) -> App {
     let app = app();
-    let (events, rows) = (app.stream(&patient("in")), app.table(&patient("rows")));
+    let events = app.stream(&patient("in"));
+    let rows = app.table(&patient("rows").starts_empty());
     windows(
         &events
             .with_table(&rows, |event, _| Some(event))
