@@ -78,16 +78,9 @@ impl Deployment {
     /// `None` if another copy has stored a plan meanwhile, after a wait for a later program, if
     /// old instances still use the stored plan, or if an input turns out to have misplaced keys.
     async fn attempt(instance: &Instance, last: Option<&stored::Plan>) -> Result<Option<Self>> {
-        let (admin, app) = (instance.client.admin(), &instance.settings.name);
-        let mut existing = catalog(&admin).await?;
-        let (mut reading, mut commits) = (Reading::new(instance), GroupCommits::default());
-        if existing.contains_key(&topics::plan(app)) {
-            // The offsets go first, so that none is of a plan that another copy stores meanwhile.
-            commits = leftovers::fetch_commits(instance).await?;
-            reading.read_on().await?;
-            // Another copy may have created topics and stored its plan in the meantime.
-            existing = catalog(&admin).await?;
-        }
+        let admin = instance.client.admin();
+        let app = &instance.settings.name;
+        let (existing, mut reading, commits) = read_stored(instance).await?;
         if let Some(note) = last.and_then(|it| superseded::absence(instance, it, &reading.plan)) {
             superseded::stay_out(instance, note, reading).await?;
             return Ok(None);
@@ -166,6 +159,21 @@ impl Deployment {
         Ok(known.all(|(name, known)| existing.get(name) == Some(known))
             && found_topics(instance, &self.plan, &existing) == self.found)
     }
+}
+
+/// The cluster's topics, and the plan and the offsets that the app has stored.
+async fn read_stored(instance: &Instance) -> Result<(Catalog, Reading<'_>, GroupCommits)> {
+    let admin = instance.client.admin();
+    let existing = catalog(&admin).await?;
+    let mut reading = Reading::new(instance);
+    if !existing.contains_key(&topics::plan(&instance.settings.name)) {
+        return Ok((existing, reading, GroupCommits::default()));
+    }
+    // The offsets go first, so that none is of a plan that another instance stores meanwhile.
+    let commits = leftovers::fetch_commits(instance).await?;
+    reading.read_on().await?;
+    // Another instance may have created topics and stored its plan in the meantime.
+    Ok((catalog(&admin).await?, reading, commits))
 }
 
 /// Notes in the new plan where the app begins in each input, and what it reads a second time.

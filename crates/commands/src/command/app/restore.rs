@@ -63,17 +63,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let unreadable = |error| Failure::new(&what, format!("{}: {error}", path.display()));
     // Nothing is changed before the whole file has been read once.
     let (mut head, mut file) = Reader::open(path).map_err(unreadable)?;
-    if options.tasks.is_some() && is_filling(&head) {
-        let why = "a new step had yet to get old records when the savepoint was made";
-        return Err(Failure::new(&what, why).remedy(
-            "restore it without --tasks, let the app read them, and make a new savepoint",
-        ));
-    }
-    let rescaling = options.tasks.map(|tasks| Rescaling::new(&mut head, tasks));
-    let mut rescaling = rescaling.transpose().map_err(|why| {
-        Failure::new(&what, why)
-            .remedy("start the app once with this version, and make a new savepoint")
-    })?;
+    let rescaling = options
+        .tasks
+        .map(|tasks| plan_rescaling(&mut head, tasks, &what));
+    let mut rescaling = rescaling.transpose()?;
     let (mut written, mut has_misplaced) = (BTreeSet::new(), false);
     while let Some(record) = file.record().map_err(unreadable)? {
         if let Some(rescaling) = &mut rescaling {
@@ -128,6 +121,20 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         || format!("restored app {}\n", head.app),
         || json!({ "app": head.app, "stages": head.plan.stages }),
     )
+}
+
+/// Prepares `--tasks`, if the savepoint allows it.
+fn plan_rescaling(head: &mut Head, tasks: u32, what: &str) -> Result<Rescaling, Failure> {
+    if is_filling(head) {
+        let why = "a new step had yet to get old records when the savepoint was made";
+        return Err(Failure::new(what, why).remedy(
+            "restore it without --tasks, let the app read them, and make a new savepoint",
+        ));
+    }
+    Rescaling::new(head, tasks).map_err(|why| {
+        Failure::new(what, why)
+            .remedy("start the app once with this version, and make a new savepoint")
+    })
 }
 
 /// The records to write for the next one in the file, or `None` at its end. A rescaling writes

@@ -59,20 +59,7 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
     }
     let client = context.connect(&what).await?;
     let app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
-    if app.halt().is_some() {
-        let why = "it is halted, because its state may be wrong";
-        let remedy = format!("to keep that state: highwater app resume {}", app.name);
-        return Err(Failure::new(&what, why).remedy(remedy));
-    }
-    let plan = app.plan(&what)?;
-    if !(1..=VERSION).contains(&plan.version) {
-        let why = match plan.version {
-            _ if app.is_unfinished() => "`app reset` or `app restore` has not finished",
-            0 => "it has not started since its reset",
-            _ => "its library is newer than this highwater",
-        };
-        return Err(Failure::new(&what, why));
-    }
+    let plan = plan_to_save(&app, &what)?;
     let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
     let before = commits().await?;
     let existing = existing_topics(&client.admin(), &plan).await;
@@ -118,6 +105,25 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
         },
         || json!({ "app": app.name, "file": path.display().to_string(), "records": records }),
     )
+}
+
+/// The app's plan, if the app is in a state that can be saved.
+fn plan_to_save(app: &StoredApp, what: &str) -> Result<Plan, Failure> {
+    if app.halt().is_some() {
+        let why = "it is halted, because its state may be wrong";
+        let remedy = format!("to keep that state: highwater app resume {}", app.name);
+        return Err(Failure::new(what, why).remedy(remedy));
+    }
+    let plan = app.plan(what)?;
+    if !(1..=VERSION).contains(&plan.version) {
+        let why = match plan.version {
+            _ if app.is_unfinished() => "`app reset` or `app restore` has not finished",
+            0 => "it has not started since its reset",
+            _ => "its library is newer than this highwater",
+        };
+        return Err(Failure::new(what, why));
+    }
+    Ok(plan)
 }
 
 /// Whether another command has changed the app since `head` was made.
