@@ -72,7 +72,9 @@ pub(crate) struct Quarantine {
 }
 
 pub(super) struct Panic {
-    step_index: usize,
+    /// The indexes of the operators that have panicked, since each branch may have one.
+    pub(super) failed_steps: BTreeSet<usize>,
+    /// The name of the first of them.
     step: String,
     cause: String,
     /// Its dead letter is written since the last rollback.
@@ -82,9 +84,9 @@ pub(super) struct Panic {
 }
 
 impl Panic {
-    pub(super) fn new(step_index: usize, step: &str, cause: String) -> Self {
+    pub(super) fn new(step: &str, cause: String) -> Self {
         Self {
-            step_index,
+            failed_steps: BTreeSet::new(),
             step: step.to_owned(),
             cause,
             is_skipped: false,
@@ -94,11 +96,11 @@ impl Panic {
 }
 
 impl Quarantine {
-    /// The index of the operator that a record has made panic.
+    /// The indexes of the operators that a record has made panic.
     #[inline]
-    pub(super) fn failed_step(&self, arrival: &Arrival) -> Option<usize> {
-        let panic = self.panics.get(&(arrival.input, arrival.record.offset.0))?;
-        Some(panic.step_index)
+    pub(super) fn failed_steps(&self, arrival: &Arrival) -> impl Iterator<Item = usize> + use<'_> {
+        let panic = self.panics.get(&(arrival.input, arrival.record.offset.0));
+        panic.into_iter().flat_map(|it| &it.failed_steps).copied()
     }
 
     /// Whether a dead letter for a panic is not committed yet.

@@ -20,18 +20,23 @@ impl Pass<'_> {
         };
         let place = (arrival.input, arrival.record.offset.0);
         let panics = &mut self.effects.quarantine.panics;
-        panics.insert(place, Panic::new(self.index, step, cause));
+        let panic = panics
+            .entry(place)
+            .or_insert_with(|| Panic::new(step, cause));
+        panic.failed_steps.insert(self.index);
         Ok(())
     }
 
-    /// Whether the events of this input that stem from a record are dropped here, because the
+    /// Whether an operator drops the events of this input that stem from a record, because the
     /// record has caused a panic. See [`is_dropped_at`].
-    fn drops(&self, input: usize, arrival: &Arrival) -> bool {
+    fn drops(&self, step: usize, input: usize, arrival: &Arrival) -> bool {
         // The results of a lookup never stem from the record of a row.
-        let is_lookup = matches!(self.step().node.rows, Rows::LooksUp | Rows::LooksUpVersions);
-        let failed = self.effects.quarantine.failed_step(arrival);
-        failed.is_some_and(|failed| is_dropped_at(self.steps, self.index, failed))
-            && !(is_lookup && input == 1)
+        let is_lookup = matches!(
+            self.steps[step].node.rows,
+            Rows::LooksUp | Rows::LooksUpVersions
+        );
+        let mut failed = self.effects.quarantine.failed_steps(arrival);
+        failed.any(|failed| is_dropped_at(self.steps, step, failed)) && !(is_lookup && input == 1)
     }
 
     /// Drops those of the events that have just arrived at an input of an operator that sorts.
@@ -39,7 +44,7 @@ impl Pass<'_> {
     pub(super) fn drop_poison<K, V>(&mut self, input: usize, events: &mut Vec<Event<K, V>>) {
         events.retain(|event| {
             let arrival = self.chunk.arrival(event.origin);
-            let Some(arrival) = arrival.filter(|it| self.drops(input, it)) else {
+            let Some(arrival) = arrival.filter(|it| self.drops(self.index, input, it)) else {
                 return true;
             };
             self.dropped.push(arrival.clone());
@@ -50,7 +55,7 @@ impl Pass<'_> {
     /// The same for a held event. Returns whether it is dropped.
     #[inline]
     pub(super) fn drops_held(&mut self, input: usize, arrival: &Arrival) -> bool {
-        let drops = self.drops(input, arrival);
+        let drops = self.drops(self.index, input, arrival);
         if drops {
             self.dropped.push(arrival.clone());
             // A commit must get past this event before the next one can panic.

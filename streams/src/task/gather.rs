@@ -115,14 +115,19 @@ impl Task {
             input: index,
             record,
         };
-        let failed = self.effects.quarantine.failed_step(&arrival);
         let steps = &self.effects.plan.stages[self.id.stage].steps;
-        if failed.is_some_and(|failed| is_dropped_at(steps, input.step, failed)) {
+        let mut has_failed = false;
+        let mut is_dropped = false;
+        for failed in self.effects.quarantine.failed_steps(&arrival) {
+            has_failed = true;
+            is_dropped |= is_dropped_at(steps, input.step, failed);
+        }
+        if is_dropped {
             self.effects
                 .skip_poison(input, &arrival, Vec::new(), now.wall)?;
         } else {
             input.source.accept(time, order, self.chunk.add(arrival));
         }
-        Ok(failed.is_some())
+        Ok(has_failed)
     }
 }

@@ -7,6 +7,14 @@ use crate::{App, Topic, at};
 
 const POISON: u32 = 13;
 
+fn look_up(value: u32, _: Option<&u32>) -> Option<u32> {
+    match value {
+        // Unlike `panic!`, this prints nothing.
+        POISON => resume_unwind(Box::new("poison")),
+        _ => Some(value),
+    }
+}
+
 #[test]
 fn the_operators_before_a_sorter_keep_a_record_whether_or_not_it_was_held() {
     for is_held in [false, true] {
@@ -16,11 +24,6 @@ fn the_operators_before_a_sorter_keep_a_record_whether_or_not_it_was_held() {
         let app = App::new("app");
         let stream = app.stream(&events);
         stream.to(&copies);
-        let look_up = |value, _: Option<&u32>| match value {
-            // Unlike `panic!`, this prints nothing.
-            POISON => resume_unwind(Box::new("poison")),
-            _ => Some(value),
-        };
         stream.with_table(&app.table(&rows), look_up).to(&results);
         let driver = app.test();
         if !is_held {
@@ -33,6 +36,32 @@ fn the_operators_before_a_sorter_keep_a_record_whether_or_not_it_was_held() {
         driver.finish();
         assert_eq!(driver.output(&copies).take(), [(0, 1), (0, POISON), (0, 2)]);
         assert_eq!(driver.output(&results).take(), [(0, 1), (0, 2)]);
+        assert_eq!(driver.dead().len(), 1);
+    }
+}
+
+#[test]
+fn a_record_that_panics_in_two_branches_is_dropped_in_both_and_has_one_dead_letter() {
+    for is_held in [false, true] {
+        let [events, rows, first, second] =
+            ["events", "rows", "first", "second"].map(Topic::<u32, u32>::json);
+        let rows = rows.max_delay(Duration::MAX);
+        let app = App::new("app");
+        let stream = app.stream(&events);
+        let table = app.table(&rows);
+        stream.with_table(&table, look_up).named("one").to(&first);
+        stream.with_table(&table, look_up).named("two").to(&second);
+        let driver = app.test();
+        if !is_held {
+            driver.input(&rows).send(0, 0, at("10:05"));
+        }
+        for value in [1, POISON, 2] {
+            driver.input(&events).send(0, value, at("10:00"));
+            driver.commit();
+        }
+        driver.finish();
+        assert_eq!(driver.output(&first).take(), [(0, 1), (0, 2)]);
+        assert_eq!(driver.output(&second).take(), [(0, 1), (0, 2)]);
         assert_eq!(driver.dead().len(), 1);
     }
 }
