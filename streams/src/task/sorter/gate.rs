@@ -178,7 +178,9 @@ impl Gate {
         if position < bound || pass.is_draining {
             // A panic for a held event rolls the task back, which a commit cannot do.
             pass.is_cut_short |= first.is_held && pass.occasion != Occasion::Chunk;
-            if pass.may_release() {
+            // The commit after a drop forgets the panic, so the record's other events go first.
+            let follows_drop = !pass.dropped.is_empty() && position == self.released.key.position;
+            if follows_drop || pass.may_release() {
                 self.release(position, first.is_left, first.order.path.clone());
                 return Decision::Event(None);
             }

@@ -3,6 +3,7 @@
 use std::panic::resume_unwind;
 use std::time::Duration;
 
+use crate::task::{Announce, CHUNK_RECORDS, Worked};
 use crate::{App, Topic, at};
 
 const POISON: u32 = 13;
@@ -64,4 +65,42 @@ fn a_record_that_panics_in_two_branches_is_dropped_in_both_and_has_one_dead_lett
         assert_eq!(driver.output(&second).take(), [(0, 1), (0, 2)]);
         assert_eq!(driver.dead().len(), 1);
     }
+}
+
+#[test]
+fn all_held_events_of_a_record_are_dropped_before_the_next_commit() {
+    let [events, rows, results] = ["events", "rows", "results"].map(Topic::<u32, u32>::json);
+    let rows = rows.max_delay(Duration::MAX);
+    let app = App::new("app");
+    let pairs = app.stream(&events).flat_map(|value| [value, value + 100]);
+    pairs.with_table(&app.table(&rows), look_up).to(&results);
+    let driver = app.test();
+    let tasks = driver.run(|simulation| Ok(std::mem::take(&mut simulation.tasks)));
+    for value in [POISON, 2] {
+        driver.input(&events).send(0, value, at("10:00"));
+    }
+    let tasks = driver.run(|simulation| {
+        simulation.tasks = tasks;
+        simulation.work()?;
+        simulation.seal(Announce::Changes)?;
+        Ok(std::mem::take(&mut simulation.tasks))
+    });
+    driver.input(&rows).send(0, 0, at("10:05"));
+    driver.run(|simulation| {
+        simulation.tasks = tasks;
+        // A worker commits right after the pass that has dropped a record.
+        while !simulation.tasks[0].task.has_skipped_poison() {
+            let it = &mut simulation.tasks[0];
+            it.fetch(&simulation.topics, simulation.now)?;
+            match it.task.work(&it.store, CHUNK_RECORDS, simulation.now)? {
+                Worked::Nothing => panic!("no record was dropped"),
+                Worked::Something(_) => {}
+                Worked::Poisoned => it.reopen(&simulation.plan, simulation.now)?,
+            }
+        }
+        simulation.seal(Announce::Changes)
+    });
+    driver.finish();
+    assert_eq!(driver.output(&results).take(), [(0, 2), (0, 102)]);
+    assert_eq!(driver.dead().len(), 1);
 }
