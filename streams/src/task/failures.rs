@@ -3,19 +3,21 @@
 use highwater_proto::batch::Header;
 use highwater_streams_plan::{headers, topics};
 
-use super::Pass;
 use super::chunk::{Arrival, Event};
 use super::effects::{Letter, Panic, header, shown_key};
+use super::{Occasion, Pass};
 use crate::error::{Error, Result, catch_panic};
 use crate::topic::key_bytes;
 use crate::topology::{PlannedStep, Rows};
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
 
 impl Pass<'_> {
-    /// Remembers the record that has made the step panic. Without one, the app ends.
+    /// Remembers the record that has made the step panic. Without one, the app ends. It also ends
+    /// in the pass of a commit, which cannot roll the task back and must not store half a pass.
     pub(super) fn blame(self, cause: String) -> Result<()> {
         let step = &self.step().node.name;
-        let Some(arrival) = self.chunk.arrival(self.origin) else {
+        let arrival = self.chunk.arrival(self.origin);
+        let Some(arrival) = arrival.filter(|_| self.occasion == Occasion::Chunk) else {
             return Err(Error::step(step, cause));
         };
         let place = (arrival.input, arrival.record.offset.0);

@@ -22,7 +22,7 @@ const ALIGNMENT_SLACK: Duration = Duration::from_secs(1);
 
 impl Task {
     /// Fills the chunk with up to `most` records, and returns how many it consumed.
-    pub(super) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
+    pub(crate) fn gather(&mut self, most: usize, now: Now) -> Result<usize> {
         for input in &mut self.inputs {
             if let Timing::Moved(moved) = &mut input.timing {
                 moved.forget_silent_strangers(now);

@@ -382,7 +382,7 @@ impl Task {
         self.chunk_records * TIMERS_PER_RECORD
     }
 
-    /// Returns false if a record has made a step panic.
+    /// Returns false if a record has made a step panic. For a commit, that is an error instead.
     fn run_steps(&mut self, store: &Store, now: Now, occasion: Occasion) -> Result<bool> {
         self.fill_sources();
         (self.has_due_timers, self.jobs) = (false, Jobs::None);

@@ -104,3 +104,28 @@ fn all_held_events_of_a_record_are_dropped_before_the_next_commit() {
     assert_eq!(driver.output(&results).take(), [(0, 2), (0, 102)]);
     assert_eq!(driver.dead().len(), 1);
 }
+
+#[test]
+fn a_panic_in_the_pass_of_a_commit_commits_nothing() {
+    let [events, results] = ["events", "results"].map(Topic::<u32, u32>::json);
+    let app = App::new("app");
+    let stream = app.stream(&events);
+    stream.flat_map(|value| look_up(value, None)).to(&results);
+    let driver = app.test();
+    let tasks = driver.run(|simulation| Ok(std::mem::take(&mut simulation.tasks)));
+    for value in [1, POISON] {
+        driver.input(&events).send(0, value, at("10:00"));
+    }
+    driver.run(|simulation| {
+        simulation.tasks = tasks;
+        let it = &mut simulation.tasks[0];
+        it.fetch(&simulation.topics, simulation.now)?;
+        assert_eq!(it.task.gather(CHUNK_RECORDS, simulation.now)?, 2);
+        let error = simulation.seal(Announce::Changes).unwrap_err();
+        assert!(error.to_string().contains("poison"), "{error}");
+        simulation.crash()
+    });
+    driver.finish();
+    assert_eq!(driver.output(&results).take(), [(0, 1)]);
+    assert_eq!(driver.dead().len(), 1);
+}
