@@ -102,6 +102,9 @@ pub mod headers {
     /// On a dead record for whose event a step has returned an error before any `deduplicate`.
     /// Older records have neither this nor [`DEDUPLICATED`].
     pub const NOT_DEDUPLICATED: &str = "highwater.app.not-deduplicated";
+    /// On a dead record that has caused a panic, if an earlier operator or another branch may have
+    /// kept it in its state or its output.
+    pub const KEPT: &str = "highwater.app.kept";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
     /// On a record that a replay has sent back. Its value is `OFFSET@TIMESTAMP` of the original.

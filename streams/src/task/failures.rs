@@ -68,13 +68,34 @@ impl Pass<'_> {
 
     /// Sends the records of the dropped events to the dead topic.
     pub(super) fn set_dropped_aside(&mut self) -> Result<()> {
-        for arrival in self.dropped.drain(..) {
+        for arrival in std::mem::take(&mut self.dropped) {
             let input = &self.inputs[arrival.input];
-            let notes = vec![deduplication_note(&self.steps[self.index])];
+            let mut notes = vec![deduplication_note(self.step())];
+            if self.may_be_kept(&arrival) {
+                notes.push(header(headers::KEPT, ""));
+            }
             self.effects
                 .skip_poison(input, &arrival, notes, self.now.wall)?;
         }
         Ok(())
+    }
+
+    /// Whether a record that is dropped here can reach a sink or an operator with state all the
+    /// same. A replay would give it to that one a second time.
+    fn may_be_kept(&self, arrival: &Arrival) -> bool {
+        let mut is_reached = vec![false; self.steps.len()];
+        is_reached[self.inputs[arrival.input].step] = true;
+        for (index, step) in self.steps.iter().enumerate() {
+            let can_drop = index == self.index || step.waits.sorts();
+            let takes_record = step.node.inputs.iter().enumerate().any(|(input, edge)| {
+                is_reached[edge.from.node] && !(can_drop && self.drops(index, input, arrival))
+            });
+            if takes_record && (step.node.is_keyed || step.node.target.is_some()) {
+                return true;
+            }
+            is_reached[index] |= takes_record;
+        }
+        false
     }
 
     /// Calls a user function that changes no state. If it fails, see [`Pass::fail`]. A panic is

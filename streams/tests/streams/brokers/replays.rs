@@ -277,6 +277,39 @@ async fn a_record_that_has_panicked_behind_deduplicate_passes_it_in_a_replay() {
     assert_eq!(cluster.shown("out").await, "a=a");
 }
 
+#[tokio::test]
+async fn a_record_that_has_panicked_goes_back_only_if_no_other_branch_has_kept_it() {
+    for branch in ["map", "count", "to"] {
+        let program = |has_bug: bool| {
+            let app = app();
+            let events = app.stream(&text("in"));
+            match branch {
+                "map" => drop(events.map(|value| value.len())),
+                "count" => drop(events.count()),
+                _ => events.to(&text("copy")),
+            }
+            let counts = events.fold(0_u64, move |count, _| {
+                assert!(!has_bug);
+                *count += 1;
+            });
+            counts.to(&Topic::json("out"));
+            app
+        };
+        let cluster = Cluster::new(1).await;
+        cluster.send(&["a"]).await;
+        cluster.run(program(true)).await;
+        let notes = attempt(&cluster, REPLAY).await.notes.concat();
+        if branch != "map" {
+            assert_eq!(cluster.records("in").await.len(), 1);
+            assert!(notes.contains("may have kept the record"), "{notes}");
+            assert!(notes.contains("app reset app --to earliest"), "{notes}");
+            reset(&cluster, "earliest").await;
+        }
+        cluster.run(program(false)).await;
+        assert_eq!(cluster.shown("out").await, "a=1");
+    }
+}
+
 /// Takes the records out of the dead topic.
 async fn take_dead(cluster: &Cluster) -> Vec<ConsumedRecord> {
     let dead = cluster.records("app-dead").await;

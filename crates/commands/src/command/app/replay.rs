@@ -353,8 +353,8 @@ impl Replay<'_> {
         if self.is_read_again(&record, &origin) {
             return Ok(Admission::Skip(Skip::ReadAgain));
         }
-        if self.is_duplicate(&record, &origin) {
-            return Ok(Admission::Skip(Skip::Duplicate));
+        if let Some(skip) = self.left_in_app(&record, &origin) {
+            return Ok(Admission::Skip(skip));
         }
         let identity = self.identity(&record, &origin);
         if self.seen.contains(&identity) {
@@ -430,7 +430,7 @@ impl Replay<'_> {
     fn recall(&mut self, record: &ConsumedRecord, origin: Option<Origin>) {
         if let Some(origin) = origin
             && !self.is_read_again(record, &origin)
-            && !self.is_duplicate(record, &origin)
+            && self.left_in_app(record, &origin).is_none()
         {
             let identity = self.identity(record, &origin);
             self.seen.insert(identity);
@@ -454,6 +454,14 @@ impl Replay<'_> {
         let is_moved = target::is_moved(&self.app.name, &self.plan, &origin.topic);
         let mut rereadings = self.rereadings.iter();
         rereadings.any(|reset| reset.covers(record, origin, is_moved))
+    }
+
+    /// Why a record cannot go back, if an operator still has it from the first time.
+    fn left_in_app(&self, record: &ConsumedRecord, origin: &Origin) -> Option<Skip> {
+        if self.is_duplicate(record, origin) {
+            return Some(Skip::Duplicate);
+        }
+        header(record, headers::KEPT).map(|_| Skip::Kept)
     }
 
     /// Whether a `deduplicate` has seen the event, and would drop its copy.

@@ -30,6 +30,8 @@ pub(super) enum Skip {
     TimedResult,
     /// It has passed a `deduplicate` before it failed.
     Duplicate,
+    /// It has caused a panic, and a sink or an operator with state may have kept it.
+    Kept,
     /// Its topic belongs to an app that would not understand it.
     Closed,
     /// Its topic does not take it. A later replay tries it again if it `is_kept`.
@@ -94,6 +96,10 @@ impl Skip {
             Self::Duplicate => format!(
                 "the step that failed is behind `deduplicate`, which would drop the record now; \
                  {reset}"
+            ),
+            Self::Kept => format!(
+                "an earlier operator or another branch may have kept the record, and would count \
+                 or write it twice; {reset}"
             ),
             Self::Closed => format!(
                 "the topic belongs to another app, or holds events of another type by now; {reset}"
