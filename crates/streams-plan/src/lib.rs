@@ -408,6 +408,9 @@ pub struct TaskWatermark {
     /// The stream time up to which it has processed its input. Plans of version 1 have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frontier_ms: Option<i64>,
+    /// It, or a task before it, has input that is not processed yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_lag: bool,
     /// Only plans of version 1 set this, for a task whose inputs were idle. Readers ignore it.
     pub is_idle: bool,
 }

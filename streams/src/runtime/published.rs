@@ -109,6 +109,7 @@ impl<'a> Publisher<'a> {
             partition: task.partition,
             watermark_ms: mark.watermark.as_millis(),
             frontier_ms: Some(mark.frontier.as_millis()),
+            has_lag: mark.has_lag,
             is_idle: false,
         });
         let record = OutputWatermarks {
@@ -192,13 +193,14 @@ pub(super) async fn follow_writers(session: &Session) -> Result<Infallible> {
             continue;
         };
         let (id, partitions) = session.deployment.topics[input];
+        let now = instance.now().elapsed;
         read_records(&topic, bytes, |record| {
             let read = serde_json::from_slice(record.value.as_deref().unwrap_or_default());
             let read = (read.ok()).filter(|it: &OutputWatermarks| it.topic_id == id.to_string());
             let mut board = instance.board();
             let log = board.writers.get_mut(input).and_then(|it| it.get_mut(app));
             if let Some((log, read)) = log.zip(read) {
-                log.apply(read, partitions);
+                log.apply(read, partitions, now);
             }
             Ok(())
         })?;

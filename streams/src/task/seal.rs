@@ -42,7 +42,8 @@ pub(super) struct Sealed {
     /// Without the task's watermark. One that has only followed the clock needs no commit.
     pub(super) inputs: Vec<Progress>,
     /// The watermarks at the outputs in whole seconds, and how far the frontiers are beyond them.
-    outputs: Vec<(i64, i64)>,
+    /// The last part is [`Published::has_lag`].
+    outputs: Vec<(i64, i64, bool)>,
 }
 
 impl Task {
@@ -74,7 +75,7 @@ impl Task {
         let roughly = |it: &Published| {
             let watermark_ms = it.watermark.as_millis();
             let lead_ms = it.frontier.as_millis().saturating_sub(watermark_ms);
-            (watermark_ms / 1000, lead_ms)
+            (watermark_ms / 1000, lead_ms, it.has_lag)
         };
         let by_records = |input: &Input| Progress {
             reached: Time::MIN,
@@ -168,6 +169,7 @@ impl Task {
             let own = Published {
                 watermark: mark.watermark,
                 frontier: Time::from_millis(mark.frontier.time_ms),
+                has_lag: self.has_lag && !self.has_ended,
             };
             let all = marks.entry(Arc::clone(topic)).or_insert(own);
             *all = all.lowest(own);

@@ -1,6 +1,7 @@
 //! The watermark and the frontier that an app has published for a topic that it writes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use highwater_streams_plan::OutputWatermarks;
 
@@ -8,6 +9,9 @@ use super::Time;
 
 /// Beyond this, every other checkpoint of a partition is dropped, which only delays its watermark.
 const MAX_CHECKPOINTS: usize = 4096;
+/// An app without lag is quiet once it has not written to the topic for this long. That is longer
+/// than its own sorters hold an event by default.
+const QUIET_AFTER: Duration = Duration::from_secs(3);
 
 /// What the writers of a topic promise about the records that they write afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,12 +19,15 @@ pub(crate) struct Published {
     pub(crate) watermark: Time,
     /// The writers have processed their own input up to this stream time.
     pub(crate) frontier: Time,
+    /// They have input that is not processed yet.
+    pub(crate) has_lag: bool,
 }
 
 impl Published {
     const NOTHING: Self = Self {
         watermark: Time::MIN,
         frontier: Time::MIN,
+        has_lag: true,
     };
 
     /// What holds for two writers together.
@@ -28,6 +35,7 @@ impl Published {
         Self {
             watermark: self.watermark.min(other.watermark),
             frontier: self.frontier.min(other.frontier),
+            has_lag: self.has_lag || other.has_lag,
         }
     }
 }
@@ -38,16 +46,19 @@ pub(crate) struct WriterLog {
     tasks: BTreeMap<(String, u32), Published>,
     /// The highest that any instance has reported, by partition.
     ends: Vec<u64>,
+    /// When one of them rose last.
+    written_at: Duration,
     /// For each partition, by ascending offset: what holds for a reader that has reached it.
     checkpoints: Vec<Vec<(u64, Published)>>,
 }
 
 impl WriterLog {
-    pub(crate) fn apply(&mut self, record: OutputWatermarks, partitions: u32) {
+    pub(crate) fn apply(&mut self, record: OutputWatermarks, partitions: u32, now: Duration) {
         for task in record.tasks {
             let published = Published {
                 watermark: Time::from_millis(task.watermark_ms),
                 frontier: task.frontier_ms.map_or(Time::MAX, Time::from_millis),
+                has_lag: task.has_lag,
             };
             self.tasks.insert((task.stage, task.partition), published);
         }
@@ -57,7 +68,10 @@ impl WriterLog {
         self.ends.resize(partitions as usize, 0);
         self.checkpoints.resize(partitions as usize, Vec::new());
         for (known, end) in self.ends.iter_mut().zip(&record.ends) {
-            *known = *end.max(known);
+            if *end > *known {
+                *known = *end;
+                self.written_at = now;
+            }
         }
         let expected: u64 = record.stages.values().copied().map(u64::from).sum();
         if (self.tasks.len() as u64) < expected {
@@ -72,12 +86,21 @@ impl WriterLog {
     }
 
     /// What holds for a reader that has processed a partition up to `position`.
-    pub(crate) fn published_at(&self, partition: u32, position: u64) -> Published {
+    ///
+    /// The frontier of a quiet app may never rise, so it does not limit a reader that has read all
+    /// its records. The partition then follows the others like any quiet one.
+    pub(crate) fn published_at(&self, partition: u32, position: u64, now: Duration) -> Published {
         let checkpoints = self.checkpoints.get(partition as usize);
         let reached = checkpoints.and_then(|checkpoints| {
             checkpoints[..checkpoints.partition_point(|(end, _)| *end <= position)].last()
         });
-        reached.map_or(Published::NOTHING, |(_, published)| *published)
+        let mut published = reached.map_or(Published::NOTHING, |(_, published)| *published);
+        let end = self.ends.get(partition as usize);
+        let has_read_all = end.is_some_and(|end| position >= *end);
+        if has_read_all && !published.has_lag && now >= self.written_at + QUIET_AFTER {
+            published.frontier = Time::MAX;
+        }
+        published
     }
 }
 
@@ -102,12 +125,13 @@ mod tests {
     use super::*;
 
     /// One of two tasks reports. Times are in seconds.
-    fn report(log: &mut WriterLog, (partition, watermark): (u32, i64), end: u64) {
+    fn report(log: &mut WriterLog, (partition, watermark): (u32, i64), end: u64, has_lag: bool) {
         let task = TaskWatermark {
             stage: "copy".to_owned(),
             partition,
             watermark_ms: watermark * 1000,
             frontier_ms: Some((watermark + 1) * 1000),
+            has_lag,
             is_idle: false,
         };
         let record = OutputWatermarks {
@@ -116,19 +140,43 @@ mod tests {
             tasks: vec![task],
             ..OutputWatermarks::default()
         };
-        log.apply(record, 1);
+        log.apply(record, 1, Duration::ZERO);
     }
 
     #[test]
     fn a_reader_gets_the_watermark_of_the_slowest_task_once_it_has_read_their_records() {
         let mut log = WriterLog::default();
-        report(&mut log, (0, 50), 10);
-        assert_eq!(log.published_at(0, 10), Published::NOTHING);
-        report(&mut log, (1, 20), 8);
-        report(&mut log, (1, 70), 30);
-        let at = |position| log.published_at(0, position).watermark.as_millis();
+        report(&mut log, (0, 50), 10, false);
+        assert_eq!(log.published_at(0, 10, Duration::ZERO), Published::NOTHING);
+        report(&mut log, (1, 20), 8, false);
+        report(&mut log, (1, 70), 30, false);
+        let at = |position| {
+            log.published_at(0, position, Duration::ZERO)
+                .watermark
+                .as_millis()
+        };
         assert_eq!([9, 10, 29, 30].map(at), [i64::MIN, 20_000, 20_000, 50_000]);
-        assert_eq!(log.published_at(0, 29).frontier.as_millis(), 21_000);
+        assert_eq!(
+            log.published_at(0, 29, Duration::ZERO).frontier.as_millis(),
+            21_000
+        );
+    }
+
+    #[test]
+    fn only_a_quiet_writer_without_lag_lets_a_reader_pass_its_frontier() {
+        let mut log = WriterLog::default();
+        let passes = |log: &WriterLog, position, now| {
+            log.published_at(0, position, now).frontier == Time::MAX
+        };
+        report(&mut log, (0, 50), 10, false);
+        assert!(!passes(&log, 10, QUIET_AFTER));
+        report(&mut log, (1, 20), 10, true);
+        assert!(!passes(&log, 10, QUIET_AFTER));
+        report(&mut log, (1, 20), 10, false);
+        assert!(!passes(&log, 10, QUIET_AFTER / 2));
+        assert!(passes(&log, 10, QUIET_AFTER));
+        report(&mut log, (1, 30), 20, false);
+        assert!(!passes(&log, 10, QUIET_AFTER));
     }
 
     #[test]
@@ -136,7 +184,10 @@ mod tests {
         let json = r#"{"topic_id":"t","stages":{"copy":1},"ends":[4],
             "tasks":[{"stage":"copy","partition":0,"watermark_ms":7,"is_idle":false}]}"#;
         let mut log = WriterLog::default();
-        log.apply(serde_json::from_str(json).unwrap(), 1);
-        assert_eq!(log.published_at(0, 4).watermark.as_millis(), 7);
+        log.apply(serde_json::from_str(json).unwrap(), 1, Duration::ZERO);
+        assert_eq!(
+            log.published_at(0, 4, Duration::ZERO).watermark.as_millis(),
+            7
+        );
     }
 }

@@ -331,6 +331,7 @@ impl Slot {
             return;
         };
         let instance = &self.session.instance;
+        let now = instance.now();
         let mut board = instance.board();
         let partition = self.id.partition;
         let drains = instance.until == Until::EndOfInput;
@@ -340,7 +341,8 @@ impl Slot {
         let is_filling = task.fill().is_some();
         for input in &mut task.inputs {
             let logs = board.writers.get(&*input.topic).into_iter().flatten();
-            let published = logs.map(|(_, log)| log.published_at(partition, input.position));
+            let published =
+                logs.map(|(_, log)| log.published_at(partition, input.position, now.elapsed));
             if let Some(published) = published.reduce(Published::lowest) {
                 input.writers_reached(published);
             }
@@ -349,7 +351,7 @@ impl Slot {
             }
         }
         task.note_positions(&mut board.newest);
-        task.follow(&board.newest, board.unread.is_empty(), instance.now());
+        task.follow(&board.newest, board.unread.is_empty(), now);
     }
 
     pub(super) fn report(&self, now: Now) {

@@ -172,7 +172,10 @@ impl Input {
         if let Timing::Partition(time) = &mut self.timing {
             time.writers_reached(published.watermark);
             let limit = Position::start_of(published.frontier.as_millis(), Position::RESULT);
-            self.following.limit = self.following.limit.map(|known| known.max(limit));
+            // The limit falls when a quiet writer resumes, but not below what was followed already.
+            let following = &mut self.following;
+            let followed = following.limit.map(|old| old.min(following.frontier));
+            following.limit = followed.map(|followed| followed.max(limit));
         }
     }
 

@@ -148,3 +148,44 @@ async fn an_output_that_is_dropped_or_no_longer_published_loses_its_watermarks()
         assert_eq!(has_watermarks().await, publishes);
     }
 }
+
+#[tokio::test]
+async fn a_lookup_does_not_wait_for_the_table_of_a_quiet_app() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("orders", 1).await;
+    cluster.send_to("in", "k", "row", at("10:00")).await;
+    let first = App::new("first").workers(1).state(Backend::Memory);
+    first.table(&patient("in")).to(&patient("between"));
+    cluster.catch_up(first).await;
+
+    let second = App::new("second").workers(1).state(Backend::Memory);
+    let rows = second.table(&patient("between"));
+    let orders = second.stream(&patient("orders"));
+    let found = orders.with_table(&rows, |_, row| row.cloned());
+    found.to(&text("out"));
+    let second = cluster.start(second).await;
+    cluster.send_to("orders", "k", "order", at("11:00")).await;
+    cluster.await_output("k=row").await;
+    second.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_merge_does_not_wait_for_the_stream_of_a_quiet_app() {
+    let cluster = Cluster::new(2).await;
+    cluster.create("orders", 1).await;
+    cluster.create("between", 1).await;
+    cluster.send_to("in", "k", "a", at("10:00")).await;
+    let mut first = cluster.start(copier(&patient("in"))).await;
+    until(&mut first, |status| status.summary.records == 1).await;
+
+    let second = App::new("second").workers(1).state(Backend::Memory);
+    let orders = second.stream(&patient("orders"));
+    let both = orders.merge(&second.stream(&patient("between")));
+    let texts = both.fold(String::new(), |text, value| text.push_str(value));
+    texts.to(&text("out"));
+    let second = cluster.start(second).await;
+    cluster.send_to("orders", "all", "b", at("11:00")).await;
+    cluster.await_output("all=ab").await;
+    second.stop().await.unwrap();
+    first.stop().await.unwrap();
+}
