@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use highwater_client::{GroupCommits, Offset, PartitionDescription, TopicPartition};
+use highwater_client::{
+    GroupCommits, Offset, PartitionDescription, TopicDescription, TopicPartition,
+};
 use highwater_streams_plan::{Plan, expired_deletes_cause, first_read_key};
 
 use super::deployment::Deployment;
@@ -13,7 +15,8 @@ use super::{Instance, halt, leftovers, partition_of};
 use crate::error::{Error, Result};
 use crate::task::Progress;
 
-const INTERVAL: Duration = Duration::from_mins(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_mins(1);
 
 type Offsets = BTreeMap<TopicPartition, u64>;
 
@@ -56,6 +59,8 @@ pub(super) struct DeleteWatch<'a> {
     deployment: &'a Deployment,
     /// The offsets at the last check. The next one covers all that is read from there on.
     earlier: Offsets,
+    /// The time until the next check.
+    interval: Duration,
 }
 
 impl<'a> DeleteWatch<'a> {
@@ -65,6 +70,7 @@ impl<'a> DeleteWatch<'a> {
             instance,
             deployment,
             earlier: Offsets::new(),
+            interval: MAX_INTERVAL,
         };
         watch.check_inputs().await?;
         Ok(watch)
@@ -73,7 +79,7 @@ impl<'a> DeleteWatch<'a> {
     /// Returns the error that the instance must end with.
     pub(super) async fn until_overtaken(&mut self) -> Error {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(self.interval).await;
             match self.check().await {
                 Ok(()) => {}
                 // The next check covers the time of this one.
@@ -95,7 +101,8 @@ impl<'a> DeleteWatch<'a> {
         let held = instance.board().everywhere.clone();
         for topic in &self.deployment.stored.everywhere {
             let offset = |of: &TopicPartition| held.get(of).copied();
-            if let Some(partition) = self.find_overtaken(topic, offset).await? {
+            let described = instance.client.admin().topic(topic).await?;
+            if let Some(partition) = find_overtaken(&described, offset) {
                 return Err(Error::Invalid(format!(
                     "this instance is behind in {topic}/{partition} by more than that topic's \
                      delete.retention.ms, so `table_everywhere` may keep rows that were deleted. \
@@ -111,12 +118,15 @@ impl<'a> DeleteWatch<'a> {
             return Ok(());
         }
         let now = committed_by_tasks(&leftovers::fetch_commits(self.instance).await?);
+        let mut interval = MAX_INTERVAL;
         for (topic, first_reads) in &self.deployment.first_reads {
+            let described = self.instance.client.admin().topic(topic).await?;
+            interval = interval.min(check_interval(&described));
             let offset = |of: &TopicPartition| {
                 let read = self.earlier.get(of).or_else(|| now.get(of))?;
                 Some(*read.max(first_reads.get(of.partition as usize).unwrap_or(&0)))
             };
-            if let Some(partition) = self.find_overtaken(topic, offset).await? {
+            if let Some(partition) = find_overtaken(&described, offset) {
                 let cause = expired_deletes_cause(topic, partition);
                 let error = halt::store(self.instance, cause).await?;
                 self.pass_expired_deletes(topic).await?;
@@ -124,6 +134,7 @@ impl<'a> DeleteWatch<'a> {
             }
         }
         self.earlier = now;
+        self.interval = interval;
         Ok(())
     }
 
@@ -134,21 +145,31 @@ impl<'a> DeleteWatch<'a> {
         let key = first_read_key(&described.id.to_string());
         PlanWriter::new(self.instance)?.write(&key, &offsets).await
     }
+}
 
-    /// A partition in which deletes may have expired at or behind its `offset`.
-    async fn find_overtaken(
-        &self,
-        topic: &str,
-        offset: impl Fn(&TopicPartition) -> Option<u64>,
-    ) -> Result<Option<u32>> {
-        let partitions = self.instance.client.admin().topic(topic).await?.partitions;
-        let name = Arc::from(topic);
-        let is_overtaken = |of: &&PartitionDescription| {
-            let offset = offset(&partition_of(&name, of.partition));
-            offset.is_some_and(|offset| of.may_miss_deletes(Offset(offset)))
-        };
-        Ok(partitions.iter().find(is_overtaken).map(|of| of.partition))
-    }
+/// A partition in which deletes may have expired at or behind its `offset`.
+fn find_overtaken(
+    topic: &TopicDescription,
+    offset: impl Fn(&TopicPartition) -> Option<u64>,
+) -> Option<u32> {
+    let name = Arc::from(topic.name.as_str());
+    let is_overtaken = |of: &&PartitionDescription| {
+        let offset = offset(&partition_of(&name, of.partition));
+        offset.is_some_and(|offset| of.may_miss_deletes(Offset(offset)))
+    };
+    topic
+        .partitions
+        .iter()
+        .find(is_overtaken)
+        .map(|of| of.partition)
+}
+
+/// A check uses the offsets of the previous one. If a delete could be written and expire in
+/// between, the check would halt an app that has read it.
+fn check_interval(topic: &TopicDescription) -> Duration {
+    let retention = topic.configs.get("delete.retention.ms");
+    let retention = retention.and_then(|ms| ms.parse().ok().map(Duration::from_millis));
+    retention.map_or(MAX_INTERVAL, |span| (span / 2).max(MIN_INTERVAL))
 }
 
 /// After an offset that a command has set, the app has no rows from before it.
@@ -169,7 +190,7 @@ fn clean_offset(of: &PartitionDescription) -> u64 {
 #[cfg(test)]
 mod tests {
     use highwater_broker::Broker;
-    use highwater_client::{Client, NewTopic, OffsetCommit, Record};
+    use highwater_client::{Client, ConfigChanges, NewTopic, OffsetCommit, Record};
     use highwater_kit::in_time;
     use highwater_streams_plan::progress::Metadata;
 
@@ -277,6 +298,20 @@ mod tests {
             rig.commit(3).await;
             assert_fails(watch.check().await, HALTED);
             assert_fails(Deployment::new(&rig.instance, None).await, HALTED);
+        }
+    }
+
+    #[tokio::test]
+    async fn checks_come_twice_within_the_retention_of_deletes() {
+        let rig = Rig::new(table).await;
+        let mut watch = rig.watch().await;
+        assert_eq!(watch.interval, MIN_INTERVAL);
+        for (retention_ms, seconds) in [(20_000, 10), (600_000, 60)] {
+            let changes = ConfigChanges::new().set("delete.retention.ms", retention_ms);
+            let admin = rig.instance.client.admin();
+            admin.alter_topic("rows", changes).await.unwrap();
+            watch.check().await.unwrap();
+            assert_eq!(watch.interval, Duration::from_secs(seconds));
         }
     }
 
