@@ -236,7 +236,8 @@ impl App {
 
     /// Processes the records that exist now and returns. Windows, joins and timers stay open for
     /// the next run, as after a stop. So a job that runs each night gives the same results as an
-    /// app that runs all the time. No other instance of the app may be running.
+    /// app that runs all the time, except that a record that is on its way during one run can be a
+    /// straggler in the next. No other instance of the app may be running.
     pub async fn catch_up(self, brokers: &str) -> Result<Summary, Error> {
         let client = self.settings.connect(brokers).await?;
         self.catch_up_on(&client).await
