@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 const POSITION_BYTES: usize = 23;
 
-/// The part of an [`OrderKey`] that names the cause of an event: a record, a timer, or the result of
-/// an operator that waits for the watermark. Positions compare field by field.
+/// The part of an [`OrderKey`] that names the cause of an event: a record, a timer, or the result
+/// of an operator that waits for the watermark. Positions compare field by field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// The stream time in milliseconds since 1970. For a record, that is the greatest event time in

@@ -71,8 +71,8 @@ fn not_alone() -> Error {
     Error::Invalid(problem.into())
 }
 
-/// Returns whether all tasks have finished. `bounded` has the partitions that this session has given
-/// an end. One that an earlier session has ended keeps that end.
+/// Returns whether all tasks have finished. `bounded` has the partitions that this session has
+/// given an end. One that an earlier session has ended keeps that end.
 async fn set_ends(session: &Session, bounded: &mut BTreeSet<TopicPartition>) -> Result<bool> {
     let (instance, plan) = (&session.instance, session.plan());
     let unfinished = plan
