@@ -1,7 +1,7 @@
 //! What a task's steps produce besides events: records, counts, and late and dead letters.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +18,8 @@ use crate::{LateReason, OnUnreadable, Time};
 
 /// The number of consecutive offsets in which dead records are counted.
 const POISON_SPAN: u64 = 1000;
+/// How many committed dead letters of panics a task remembers.
+const REMEMBERED_LETTERS: usize = 1000;
 /// An error may quote a whole record.
 const MAX_REASON_BYTES: usize = 1000;
 /// How much of a key an error quotes.
@@ -67,6 +69,9 @@ impl Counts {
 pub(crate) struct Quarantine {
     /// The records that made a step panic, by input and offset.
     pub(super) panics: BTreeMap<(usize, u64), Panic>,
+    /// The last of them whose dead letters are committed. Another branch may still hold the record,
+    /// and needs no second letter if it panics too.
+    with_letter: VecDeque<(usize, u64)>,
     /// The offsets that count towards the limit, by topic.
     recently_dead: BTreeMap<String, BTreeSet<u64>>,
 }
@@ -77,9 +82,11 @@ pub(super) struct Panic {
     /// The name of the first of them.
     step: String,
     cause: String,
-    /// Its dead letter is written since the last rollback.
+    /// It was dropped since the last rollback.
     is_skipped: bool,
-    /// A commit with that letter is on its way.
+    /// That has written a dead letter.
+    has_letter: bool,
+    /// A commit of that is on its way.
     is_sealed: bool,
 }
 
@@ -90,6 +97,7 @@ impl Panic {
             step: step.to_owned(),
             cause,
             is_skipped: false,
+            has_letter: false,
             is_sealed: false,
         }
     }
@@ -123,7 +131,12 @@ impl Quarantine {
 
     /// Forgets what no longer matters once an input is committed up to `offset`.
     pub(super) fn committed(&mut self, topic: &str, offset: u64) {
-        self.panics.retain(|_, panic| !panic.is_sealed);
+        for (place, panic) in self.panics.extract_if(.., |_, panic| panic.is_sealed) {
+            if panic.has_letter {
+                self.with_letter.push_front(place);
+            }
+        }
+        self.with_letter.truncate(REMEMBERED_LETTERS);
         if let Some(dead) = self.recently_dead.get_mut(topic) {
             *dead = dead.split_off(&offset.saturating_sub(POISON_SPAN));
         }
@@ -180,6 +193,10 @@ impl Effects {
             return Ok(());
         };
         panic.is_skipped = true;
+        if self.quarantine.with_letter.contains(&place) {
+            return Ok(());
+        }
+        panic.has_letter = !self.is_filling;
         let step = panic.step.clone();
         let cause = panic.cause.clone();
         self.dead(&step, input, &arrival.record, &cause, notes, now)
