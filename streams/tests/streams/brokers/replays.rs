@@ -411,6 +411,7 @@ fn counting(has_bug: bool) -> App {
             assert!(!has_bug);
             *count += 1;
         })
+        .in_arrival_order()
         .to(&Topic::json("out").publish_watermark(false));
     app
 }
