@@ -57,8 +57,7 @@ func noLeader(partition uint32) *apiError {
 }
 
 func asAPIError(err error) *apiError {
-	var found *apiError
-	if errors.As(err, &found) {
+	if found, ok := errors.AsType[*apiError](err); ok {
 		return found
 	}
 	return &apiError{}

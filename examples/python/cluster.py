@@ -3,7 +3,6 @@
 import random
 import time
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 import grpc
 from google.rpc import error_details_pb2, status_pb2
@@ -21,9 +20,6 @@ PATIENCE = 30
 CALL_TIMEOUT = 10
 ERROR_DOMAIN = "highwater.v1"
 
-Request = TypeVar("Request")
-Answer = TypeVar("Answer")
-
 
 class ApiError(Exception):
     """A request, or one item of it, that failed."""
@@ -35,11 +31,11 @@ class ApiError(Exception):
         self.metadata = metadata
 
     @classmethod
-    def of_item(cls, error: common_pb2.Error) -> "ApiError":
+    def of_item(cls, error: common_pb2.Error) -> ApiError:
         return cls(error.reason, error.message, error.retriable, dict(error.metadata))
 
     @classmethod
-    def of_call(cls, error: grpc.RpcError) -> "ApiError":
+    def of_call(cls, error: grpc.RpcError) -> ApiError:
         """What a status says. Its details hold a google.rpc.ErrorInfo, unless it did not come from a broker."""
         retriable = error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
         message = error.details() or ""
@@ -109,7 +105,7 @@ class Cluster:
         if "leader_broker_id" in error.metadata:
             self.leaders[topic, partition] = int(error.metadata["leader_broker_id"])
 
-    def ask_leader(self, topic: str, partition: int, ask: Callable[[Broker], Answer]) -> Answer:
+    def ask_leader[Answer](self, topic: str, partition: int, ask: Callable[[Broker], Answer]) -> Answer:
         """Asks the leader of a partition something, also where another one leads it than is known here."""
 
         def attempt() -> Answer:
@@ -134,10 +130,10 @@ class Cluster:
                 shared.setdefault(leader, []).append(partition)
         return shared
 
-    def ask_coordinator(
+    def ask_coordinator[Request, Answer](
         self,
         group: str,
-        method: Callable[[GroupsServiceStub], "grpc.UnaryUnaryMultiCallable[Request, Answer]"],
+        method: Callable[[GroupsServiceStub], grpc.UnaryUnaryMultiCallable[Request, Answer]],
         request: Request,
     ) -> Answer:
         """Asks the broker that coordinates a group. Others refuse and say who does."""
@@ -157,8 +153,8 @@ class Cluster:
         return persistently(ask)
 
 
-def call(
-    method: "grpc.UnaryUnaryMultiCallable[Request, Answer]", request: Request, timeout: float = CALL_TIMEOUT
+def call[Request, Answer](
+    method: grpc.UnaryUnaryMultiCallable[Request, Answer], request: Request, timeout: float = CALL_TIMEOUT
 ) -> Answer:
     try:
         return method(request, timeout=timeout)
@@ -166,7 +162,7 @@ def call(
         raise ApiError.of_call(error) from None
 
 
-def persistently(attempt: Callable[[], Answer]) -> Answer:
+def persistently[Answer](attempt: Callable[[], Answer]) -> Answer:
     """Retries a call, after a wait, while its error is retriable."""
     give_up_at = time.monotonic() + PATIENCE
     wait = 0.05

@@ -70,7 +70,7 @@ def _encode_record(place: int, record: Record, first_timestamp: int) -> bytes:
     return _varint(len(fields)) + fields
 
 
-def _decode_record(reader: "_Reader", base_offset: int, first_timestamp: int) -> Record:
+def _decode_record(reader: _Reader, base_offset: int, first_timestamp: int) -> Record:
     end = reader.varint() + reader.at
     reader.take(1)  # attributes: none
     timestamp = first_timestamp + reader.varint()

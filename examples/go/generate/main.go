@@ -46,7 +46,7 @@ func main() {
 	}
 	request := &pluginpb.CodeGeneratorRequest{
 		FileToGenerate: names,
-		Parameter:      proto.String(strings.Join(parameters, ",")),
+		Parameter:      new(strings.Join(parameters, ",")),
 	}
 	// A file comes after what it imports, and all that they import is common.proto.
 	for _, file := range files {
