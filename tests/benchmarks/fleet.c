@@ -14,7 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { SAMPLES = 40 * 1000 * 1000 };
+static constexpr int SAMPLES = 40'000'000;
 static const char *bootstrap, *topic;
 static int consumers;
 static atomic_long begin_us, end_us, counted, failed, assigned;
@@ -42,7 +42,7 @@ static void delivered(rd_kafka_t *k, const rd_kafka_message_t *m, void *o) {
 
 static void rebalanced(rd_kafka_t *k, rd_kafka_resp_err_t e, rd_kafka_topic_partition_list_t *l, void *o) {
     int gets = e == RD_KAFKA_RESP_ERR__ASSIGN_PARTITIONS;
-    rd_kafka_assign(k, gets ? l : NULL);
+    rd_kafka_assign(k, gets ? l : nullptr);
     assigned += gets ? 1 : -1;
 }
 
@@ -58,8 +58,8 @@ static rd_kafka_t *client(rd_kafka_type_t type, const char **settings) {
     return rd_kafka_new(type, c, why, sizeof why);
 }
 
-static void *consume(void *unused) {
-    rd_kafka_t *k = client(RD_KAFKA_CONSUMER, (const char *[]){"group.id", topic, "auto.offset.reset", "earliest", NULL});
+static void *consume(void *) {
+    rd_kafka_t *k = client(RD_KAFKA_CONSUMER, (const char *[]){"group.id", topic, "auto.offset.reset", "earliest", nullptr});
     rd_kafka_poll_set_consumer(k);
     rd_kafka_topic_partition_list_t *l = rd_kafka_topic_partition_list_new(1);
     rd_kafka_topic_partition_list_add(l, topic, -1);
@@ -71,7 +71,7 @@ static void *consume(void *unused) {
         rd_kafka_message_destroy(m);
     }
     rd_kafka_consumer_close(k);
-    return NULL;
+    return nullptr;
 }
 
 static int ascending(const void *a, const void *b) { return *(const int *)a - *(const int *)b; }
@@ -82,10 +82,10 @@ int main(int argc, char **argv) {
     int producers = atoi(argv[3]), rate = atoi(argv[4]), bytes = atoi(argv[5]), warmup = atoi(argv[8]), seconds = atoi(argv[9]);
     samples = malloc(sizeof(int) * SAMPLES);
     pthread_t threads[consumers + 1];
-    for (int i = 0; i < consumers; i++) pthread_create(&threads[i], NULL, consume, NULL);
+    for (int i = 0; i < consumers; i++) pthread_create(&threads[i], nullptr, consume, nullptr);
     rd_kafka_t *p[producers];
     for (int i = 0; i < producers; i++)
-        p[i] = client(RD_KAFKA_PRODUCER, (const char *[]){"enable.idempotence", "true", "linger.ms", argv[6], "queue.buffering.max.kbytes", "32768", NULL});
+        p[i] = client(RD_KAFKA_PRODUCER, (const char *[]){"enable.idempotence", "true", "linger.ms", argv[6], "queue.buffering.max.kbytes", "32768", nullptr});
     for (int i = 0; i < 600 && assigned < consumers; i++) usleep(100000);
     char *value = malloc(bytes);
     for (int i = 0; i < bytes; i++) value[i] = rand();
@@ -111,7 +111,7 @@ int main(int argc, char **argv) {
     for (int i = 0; i < producers; i++) rd_kafka_flush(p[i], 20000);
     if (consumers) sleep(2);
     stop = 1;
-    for (int i = 0; i < consumers; i++) pthread_join(threads[i], NULL);
+    for (int i = 0; i < consumers; i++) pthread_join(threads[i], nullptr);
     long n = counted < SAMPLES ? counted : SAMPLES;
     qsort(samples, n, sizeof(int), ascending);
     printf("{\"sent\": %ld, \"records\": %ld, \"failed\": %ld, \"p50_ms\": %.1f, \"p99_ms\": %.1f}\n", sent, (long)counted, (long)failed, samples[n / 2] / 1e3, samples[n * 99 / 100] / 1e3);

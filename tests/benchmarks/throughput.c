@@ -32,7 +32,7 @@ static void produce(rd_kafka_t *client, rd_kafka_topic_t *topic, long count) {
     static char value[1024];
     for (size_t at = 0; at < sizeof value; at++) value[at] = rand();
     while (count > 0) {
-        if (rd_kafka_produce(topic, 0, 0, value, sizeof value, NULL, 0, NULL) == 0)
+        if (rd_kafka_produce(topic, 0, 0, value, sizeof value, nullptr, 0, nullptr) == 0)
             count--;
         else if (rd_kafka_last_error() == RD_KAFKA_RESP_ERR__QUEUE_FULL)
             rd_kafka_poll(client, 1);
@@ -67,7 +67,7 @@ int main(int argc, char **argv) {
     rd_kafka_type_t type = produces ? RD_KAFKA_PRODUCER : RD_KAFKA_CONSUMER;
     rd_kafka_t *client = rd_kafka_new(type, config, error, sizeof error);
     if (!client) fail(error);
-    rd_kafka_topic_t *topic = rd_kafka_topic_new(client, argv[3], NULL);
+    rd_kafka_topic_t *topic = rd_kafka_topic_new(client, argv[3], nullptr);
     const struct rd_kafka_metadata *metadata;
     if (rd_kafka_metadata(client, 0, topic, &metadata, 60000)) fail("no metadata");
 
