@@ -9,6 +9,7 @@
     <dependency>
       <groupId>org.apache.avro</groupId>
       <artifactId>avro</artifactId>
+      <!-- 1.12.2 refuses a reference written as {"type": "Name"}, which Highwater accepts. -->
       <version>1.12.1</version>
     </dependency>
   </dependencies>
