@@ -105,7 +105,7 @@ test("pages miss no record of partitions that are too large to be kept side by s
   for (const at of [0, 1, 2, 3, 4, 5]) await cluster.cli(`produce wide -p ${at}`, value);
   for (const backward of [false, true]) {
     const found = [];
-    for (let page; !page?.is_complete; ) {
+    for (let page; !page?.is_complete;) {
       const cursor = page ? `&cursor=${page.cursor}` : "";
       page = await cluster.api(`GET /topics/wide/records?backward=${backward}${cursor}`);
       found.push(...page.records.map((it) => it.partition));
