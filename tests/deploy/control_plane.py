@@ -4,6 +4,7 @@ import json
 import secrets
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from itertools import starmap
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +38,7 @@ class Kubernetes:
         listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
         self.kubectl("create", "--filename=-", stdin=listed)
 
-    def new_namespace(self) -> "Kubernetes":
+    def new_namespace(self) -> Kubernetes:
         """One that takes only pods of the strictest standard."""
         name = f"test-{secrets.token_hex(4)}"
         labels = {f"pod-security.kubernetes.io/{how}": "restricted" for how in ("enforce", "warn")}
@@ -142,5 +143,5 @@ def control_plane(folder: Path) -> Iterator[Kubernetes]:
             f"--flex-volume-plugin-dir={folder / 'plugins'}",
         )
         start("kube-scheduler", *alone)
-        kubernetes.create(*map(_node, NODES, NODES.values()), *map(_volume, range(VOLUMES)))
+        kubernetes.create(*starmap(_node, NODES.items()), *map(_volume, range(VOLUMES)))
         yield kubernetes

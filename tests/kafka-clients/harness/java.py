@@ -1,11 +1,5 @@
 """Command lines of Java programs."""
 
-import re
-import shutil
-from pathlib import Path
-
-import pytest
-
 from harness.processes import INSTALLED, require, run
 
 # These programs are short-lived, so they are tuned to start quickly.
@@ -25,17 +19,6 @@ def java(main_class: str, project: str = "kafka", log_level: str = "warn") -> li
         f"{INSTALLED}/{project}/classes:{INSTALLED}/{project}/jars/*",
         main_class,
     ]
-
-
-def java_at_least(version: int) -> list[str]:
-    """The command of a JVM on the path or in /usr/lib/jvm. Skips the test if all are older."""
-    require("javac", "mvn")
-    for program in filter(None, [shutil.which("java"), *Path("/usr/lib/jvm").glob("*/bin/java")]):
-        release = Path(str(program)).resolve().parents[1] / "release"
-        found = release.exists() and re.search(r'JAVA_VERSION="(\d+)', release.read_text())
-        if found and int(found[1]) >= version:
-            return [str(program), *JVM_FLAGS]
-    pytest.skip(f"Java {version} or later is not installed")
 
 
 def tool_command(name: str, bootstrap: str, arguments: str) -> list[str]:

@@ -10,11 +10,9 @@ import subprocess
 import time
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 import pytest
-
-T = TypeVar("T")
 
 # What takes longer than this hangs, even on a busy machine.
 TIMEOUT_S = 120
@@ -79,7 +77,7 @@ def allow_many_connections() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
 
 
-def wait_for(what: str, condition: Callable[[], T | None]) -> T:
+def wait_for[T](what: str, condition: Callable[[], T | None]) -> T:
     """Returns the first true value of `condition`."""
     deadline = time.monotonic() + TIMEOUT_S
     while not (value := condition()):

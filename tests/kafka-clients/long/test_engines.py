@@ -9,7 +9,7 @@ import pytest
 
 from harness.brokers import Highwater, apache_kafka, highwater_dev, write_properties
 from harness.java import java
-from harness.processes import INSTALLED, SOURCES, Process, run, wait_for
+from harness.processes import INSTALLED, SOURCES, Process, require, run, wait_for
 from harness.rdkafka import Client, values
 
 
@@ -96,6 +96,7 @@ def test_quix_restores_its_state_and_counts_exactly_once(
 ) -> None:
     source, sink = client.create_topic(2), client.create_topic()
     python = INSTALLED / "quix/bin/python"
+    require(str(python))
 
     def count_to(total: int) -> None:
         client.produce(source, ["a", "b"] * 5)

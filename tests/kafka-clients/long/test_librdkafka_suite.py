@@ -95,7 +95,7 @@ def test_librdkafka(tmp_path: Path, number: str, scenario: str, subtests: str) -
         config = {"bootstrap.servers": cluster.bootstrap, "test.timeout.multiplier": 3}
         variables = [
             f"RDKAFKA_TEST_CONF={write_properties(tmp_path / 'test.conf', config)}",
-            "TEST_KAFKA_VERSION=4.3.1",
+            "TEST_KAFKA_VERSION=4.4.0",
             f"TEST_SCENARIO={scenario}",
             f"TESTS={number}",
             f"SUBTESTS={subtests}",

@@ -7,14 +7,15 @@ from pathlib import Path
 from typing import Any
 
 from harness.brokers import Highwater
-from harness.java import java_at_least
-from harness.processes import INSTALLED, TIMEOUT_S, Process, free_address
+from harness.java import JVM_FLAGS
+from harness.processes import INSTALLED, TIMEOUT_S, Process, free_address, require
 
 VERSIONS = "subjects/orders-value/versions"
 
 
 class Registry(Process):
     def __init__(self, folder: Path, bootstrap: str) -> None:
+        require("javac", "mvn")
         self._address = free_address()
         settings = {
             "apicurio.storage.kind": "kafkasql",
@@ -26,7 +27,7 @@ class Registry(Process):
             settings |= {f"quarkus.{listener}.host": host, f"quarkus.{listener}.port": port}
         flags = [f"-D{key}={value}" for key, value in settings.items()]
         jar = INSTALLED / "apicurio" / "quarkus-run.jar"
-        super().__init__(folder / "registry.log", *java_at_least(21), *flags, "-jar", jar)
+        super().__init__(folder / "registry.log", "java", *JVM_FLAGS, *flags, "-jar", jar)
 
     def wait_until_ready(self) -> None:
         self.wait_for_output("Listening on")

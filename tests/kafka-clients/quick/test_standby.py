@@ -20,7 +20,7 @@ class Site:
         self.cluster = Highwater(home, settings={"auth.methods": "scram"})
 
     @contextmanager
-    def running(self) -> Iterator["Site"]:
+    def running(self) -> Iterator[Site]:
         with self.cluster:
             self.create_administrator()
             login = ("--user", self.name, "--password-file", self.password(self.name)[1])
