@@ -23,8 +23,8 @@ def java(main_class: str, project: str = "kafka", log_level: str = "warn") -> li
 
 def tool_command(name: str, bootstrap: str, arguments: str) -> list[str]:
     """What a script in Kafka's bin/ runs: kafka-topics.sh is `TopicCommand`, for example."""
-    package = "kafka.admin" if name == "ConfigCommand" else "org.apache.kafka.tools"
-    return [*java(f"{package}.{name}"), "--bootstrap-server", bootstrap, *arguments.split()]
+    command = java(f"org.apache.kafka.tools.{name}")
+    return [*command, "--bootstrap-server", bootstrap, *arguments.split()]
 
 
 def tool(name: str, bootstrap: str, arguments: str = "", stdin: str = "") -> str:

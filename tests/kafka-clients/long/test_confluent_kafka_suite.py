@@ -41,7 +41,8 @@ def suite_files() -> list[str]:
 def write_configs_script(kafka_home: Path) -> None:
     script = kafka_home / "bin/kafka-configs.sh"
     script.parent.mkdir()
-    script.write_text(f'#!/bin/sh\nexec {shlex.join(java("kafka.admin.ConfigCommand"))} "$@"\n')
+    command = shlex.join(java("org.apache.kafka.tools.ConfigCommand"))
+    script.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
     script.chmod(0o755)
 
 
