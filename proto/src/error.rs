@@ -30,8 +30,8 @@ pub struct ApiError {
     pub metadata: BTreeMap<String, String>,
     /// How long to wait before trying again, where the broker knows.
     pub retry_after: Option<Duration>,
-    /// Reason and code of a newer broker.
-    newer: Option<Newer>,
+    /// Reason and code of a newer broker. Boxed, because it is rare and errors are moved often.
+    newer: Option<Box<Newer>>,
     /// Made of a status that no broker wrote, after something was sent.
     is_plain: bool,
 }
@@ -171,7 +171,7 @@ impl ApiError {
                 };
                 let mut error = Self::new(reason, status.message());
                 error.metadata = info.metadata.clone().into_iter().collect_tree();
-                error.newer = newer;
+                error.newer = newer.map(Box::new);
                 error
             }
             _ if never_left(status) => Self::new(Reason::BrokerNotAvailable, plain_message(status)),
@@ -298,7 +298,7 @@ impl From<v1::Error> for ApiError {
             message: error.message,
             metadata: error.metadata.into_iter().collect_tree(),
             retry_after: error.retry_after_ms.map(Duration::from_millis),
-            newer,
+            newer: newer.map(Box::new),
             is_plain: false,
         }
     }

@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn the_bytes_are_stable() {
-        let bytes = postcard::to_stdvec(&of(&[-5e-324, f64::NAN, 0.0])).unwrap();
+        let bytes = postcard::to_vec(&of(&[-5e-324, f64::NAN, 0.0])).unwrap();
         assert_eq!(bytes, [2, 0, 1, 64, 2]);
         assert_eq!(split(1.0), (31, 1 << 82));
     }

@@ -43,7 +43,7 @@ fn get(address: SocketAddr, has_tls: bool) -> anyhow::Result<String> {
     if !has_tls {
         return exchange(socket);
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = highwater_auth::tls::crypto_provider();
     let schemes = provider.signature_verification_algorithms;
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?

@@ -95,7 +95,6 @@ pub(super) trait Source {
     async fn recv(&mut self) -> Result<ConsumedRecord, ClientError>;
 
     /// The next record, if it is ready.
-    #[expect(clippy::result_large_err, reason = "it is the client's")]
     fn try_recv(&mut self) -> Result<Option<ConsumedRecord>, ClientError>;
 
     /// Records are done in the order in which they came.

@@ -25,7 +25,7 @@ async fn load(client: Client) -> Load {
     admin.create_topic(topic).await.unwrap();
     let producer = client.producer().build().unwrap();
     let produce = async move {
-        for offset in 0.. {
+        for offset in 0..=u64::MAX {
             for _ in 0..2 {
                 let record = Record::to("t").partition(0).value("0123456789");
                 let delivery = producer.send(record).await.unwrap();

@@ -74,7 +74,7 @@ impl Member {
                 alarm.observe(Some(Problem::new(kind, subject, error.reason(), message)));
             } else {
                 shared.fail(error);
-                return std::future::pending().await;
+                std::future::pending::<()>().await;
             }
             failures = failures.saturating_add(1);
             let backoff = self.cluster.settings.backoff;

@@ -135,7 +135,7 @@ impl Authority {
 /// Valid from yesterday, since clocks differ, for so many days from today.
 fn limit(params: &mut CertificateParams, days: u16) {
     let day = |days: i64| {
-        let today = jiff::Zoned::new(Timestamp::now(), jiff::tz::TimeZone::UTC).date();
+        let today = jiff::ZonedDateTime::new(Timestamp::now(), jiff::tz::TimeZone::UTC).date();
         let day = today.saturating_add(Span::new().days(days));
         let month = day.month().unsigned_abs();
         date_time_ymd(day.year().into(), month, day.day().unsigned_abs())

@@ -117,7 +117,7 @@ impl OffsetSpec {
 
     /// Reads an offset; `now` is what `@-1h` counts from.
     pub fn parse(text: &str, now: Timestamp) -> Result<Self, Error> {
-        let time_ms = |text| time_spec::parse_ms(text, &now.to_zoned(TimeZone::system()));
+        let time_ms = |text| time_spec::parse_ms(text, &now.to_zoned_datetime(TimeZone::system()));
         let parsed = match text {
             "start" | "beginning" | "earliest" | "oldest" => Some(Self::Start),
             "end" | "latest" | "newest" => Some(Self::End),

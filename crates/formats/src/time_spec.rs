@@ -7,7 +7,7 @@ use highwater_terminal::parse_digits;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
-use jiff::{Span, Timestamp, Zoned};
+use jiff::{Span, Timestamp, ZonedDateTime};
 
 /// Layouts besides ISO 8601, without their zone: of `date`, mail and HTTP, Apache, nginx and Go.
 const LAYOUTS: &[&str] = &[
@@ -22,7 +22,7 @@ const LAYOUTS: &[&str] = &[
 ];
 
 /// Reads any time. `now` also says which zone is the local one.
-pub fn parse_ms(text: &str, now: &Zoned) -> Option<i64> {
+pub fn parse_ms(text: &str, now: &ZonedDateTime) -> Option<i64> {
     let text = text.trim();
     absolute_ms(text, now.time_zone())
         .or_else(|| Some(relative(text, now)?.timestamp().as_millisecond()))
@@ -38,9 +38,9 @@ pub(crate) fn absolute_ms(text: &str, local: &TimeZone) -> Option<i64> {
     }
     let time = match (text.parse::<Timestamp>(), text.parse::<Date>()) {
         (Ok(time), _) => time,
-        _ if text.ends_with(']') => text.parse::<Zoned>().ok()?.timestamp(),
+        _ if text.ends_with(']') => text.parse::<ZonedDateTime>().ok()?.timestamp(),
         (_, Ok(date)) if !text.contains(['T', 't', ' ']) => {
-            date.to_zoned(TimeZone::UTC).ok()?.timestamp()
+            date.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp()
         }
         _ => in_words(text, local)?,
     };
@@ -99,7 +99,7 @@ fn in_words(text: &str, local: &TimeZone) -> Option<Timestamp> {
 }
 
 /// A time that counts from `now`. One without its day or year is the last such time.
-fn relative(text: &str, now: &Zoned) -> Option<Zoned> {
+fn relative(text: &str, now: &ZonedDateTime) -> Option<ZonedDateTime> {
     match text {
         "now" => return Some(now.clone()),
         "today" => return now.start_of_day().ok(),
@@ -108,7 +108,7 @@ fn relative(text: &str, now: &Zoned) -> Option<Zoned> {
     }
     let past = |civil: DateTime| {
         civil
-            .to_zoned(now.time_zone().clone())
+            .to_zoned_datetime(now.time_zone().clone())
             .ok()
             .filter(|time| time <= now)
     };
@@ -142,7 +142,7 @@ mod tests {
         let now = "2026-12-18T11:00:00Z"
             .parse::<Timestamp>()
             .unwrap()
-            .to_zoned(zone);
+            .to_zoned_datetime(zone);
         parse_ms(text, &now).map(|ms| Timestamp::from_millisecond(ms).unwrap().to_string())
     }
 

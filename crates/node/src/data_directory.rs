@@ -13,7 +13,7 @@ use highwater_proto::task::spawn_blocking;
 use highwater_proto::{BrokerId, CollectTree as _, FindingReason};
 use highwater_storage::fs::Fs;
 use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tracing::{info, warn};
 
 use super::Error;

@@ -27,7 +27,7 @@ use highwater_partition::{Leaderships, ProducerBudget, Tier};
 use highwater_proto::BrokerId;
 use highwater_remote::{Bucket, Cache};
 use highwater_storage::{Part, Store};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 

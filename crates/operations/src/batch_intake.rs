@@ -255,7 +255,7 @@ mod tests {
         assert!(!is_readable(&[7; AT_ONCE_DECOMPRESSED_BYTES]));
         // Incompressible bytes.
         let mut random = vec![0; AT_ONCE_BYTES];
-        rand::Rng::fill(&mut rand::rng(), &mut random[..]);
+        rand::RngExt::fill(&mut rand::rng(), &mut random[..]);
         assert!(!is_readable(&random));
         assert!(checked(&random, Compression::None).is_readable);
     }

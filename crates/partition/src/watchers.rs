@@ -67,7 +67,7 @@ impl Watchers {
     /// Whether there are watchers, or were not many calls ago.
     pub(super) fn were_there_lately(&self) -> bool {
         let (order, forget) = (Ordering::Relaxed, |left: usize| left.checked_sub(1));
-        self.count.load(order) > 0 || self.remembered.fetch_update(order, order, forget).is_ok()
+        self.count.load(order) > 0 || self.remembered.try_update(order, order, forget).is_ok()
     }
 
     fn remove(&self, id: usize) {

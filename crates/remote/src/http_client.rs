@@ -84,7 +84,7 @@ impl Http {
 }
 
 fn client(roots: RootCertStore) -> Result<HyperClient, rustls::Error> {
-    let ring = Arc::new(rustls::crypto::ring::default_provider());
+    let ring = highwater_auth::tls::crypto_provider();
     let tls = ClientConfig::builder_with_provider(ring).with_safe_default_protocol_versions()?;
     let mut tcp = connect::HttpConnector::new();
     tcp.enforce_http(false);

@@ -91,7 +91,7 @@ mod tests {
             (ordered_event, b"\x02\x04\x06\x01\x02\xac\x02\x00\x01\x09"),
             (mark, b"\x03\x05\x01\x06\x01\x02\xac\x02\x00\x01"),
         ] {
-            assert_eq!(postcard::to_stdvec(&envelope).unwrap(), bytes);
+            assert_eq!(postcard::to_vec(&envelope).unwrap(), bytes);
             assert_eq!(postcard::from_bytes(bytes), Ok(envelope));
         }
     }

@@ -204,7 +204,7 @@ mod tests {
         let event = b"\x04\x01\x03key\x05value\x01\x04\x00\x07\x04meta";
         let sources = b"\x01\x02in\x02\x00";
         let bytes = [b"\x01", SORT_KEY, event, sources, b"\x05batch"].concat();
-        assert_eq!(postcard::to_stdvec(&block).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&block).unwrap(), bytes);
         assert_eq!(postcard::from_bytes(&bytes), Ok(block));
     }
 
@@ -215,7 +215,7 @@ mod tests {
             has_overtaken: true,
         };
         let bytes = [SORT_KEY, b"\x01"].concat();
-        assert_eq!(postcard::to_stdvec(&released).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&released).unwrap(), bytes);
         assert_eq!(postcard::from_bytes(&bytes), Ok(released));
     }
 

@@ -70,6 +70,7 @@ fn to_theirs(records: &[Plain], stamp: Option<ProducerStamp>) -> Vec<theirs::Rec
         .map(|(record, delta)| theirs::Record {
             transactional: false,
             control: false,
+            delete_horizon: false,
             partition_leader_epoch: -1,
             producer_id: id,
             producer_epoch: epoch,

@@ -146,6 +146,7 @@ fn compacted(offsets: &[u64], codec: Compression) -> Bytes {
     let records: Vec<_> = offsets
         .iter()
         .map(|offset| theirs::Record {
+            delete_horizon: false,
             transactional: false,
             control: false,
             partition_leader_epoch: 1,

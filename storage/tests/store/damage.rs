@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use highwater_storage::fs::{CrashMode, SimFs};
 use highwater_storage::{AppliedState, Error, Frame, HardState, LogId, LogSpec, Opened, RaftIndex};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::model::Contents;
 use crate::recovery::{open, readable_frames_of, records_of, without_newest_checkpoint};

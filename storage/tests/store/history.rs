@@ -4,7 +4,7 @@ use highwater_storage::Result;
 use highwater_storage::fs::{CrashMode, SimFs};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::crash::{Told, seeds};
 use crate::recovery::{check, open, without_newest_checkpoint};

@@ -6,7 +6,7 @@ use highwater_storage::{
     AppliedState, FileOrder, Frame, FrameKind, HardState, Log, LogId, NewFrame, Offset, RaftIndex,
     Result, StagedFrom, Term, Ticket, Turn,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::model::{Base, Change, Contents, LogModel, expected, new_batch, new_frame};

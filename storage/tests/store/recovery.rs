@@ -7,7 +7,7 @@ use highwater_storage::{
     Config, Error, Frame, HardState, Log, LogId, Offset, Opened, RaftIndex, RecoveredLog, Store,
 };
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 use crate::model::{Base, Change, Contents, LogModel, Model};
 

@@ -13,7 +13,7 @@ use highwater_storage::{
 };
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::crash::{Told, seeds, works_on};
 use crate::history::{HISTORIES, History};
@@ -123,15 +123,14 @@ impl Written {
 
 impl Trial {
     fn run(seed: u64, extents: &[Extent]) {
-        let mut trial = Self {
-            history: History::new(seed),
-            written: BTreeMap::new(),
-            extent: Extent::Nothing,
-        };
-        let (disk, intact) = trial.work_and_crash().unwrap();
-        let random = trial.history.random.clone();
         for extent in extents {
-            (trial.extent, trial.history.random) = (*extent, random.clone());
+            let mut trial = Self {
+                history: History::new(seed),
+                written: BTreeMap::new(),
+                extent: Extent::Nothing,
+            };
+            let (disk, intact) = trial.work_and_crash().unwrap();
+            trial.extent = *extent;
             for _ in 0..DAMAGES {
                 let copy = disk.crash(CrashMode::Process, 0);
                 trial.damage_and_repair(copy, &intact).unwrap();

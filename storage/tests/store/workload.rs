@@ -9,7 +9,7 @@ use highwater_storage::{
     LogId, LogSpec, Opened, Pressure, RaftIndex, Result, Store, Term, Ticket, Turn,
 };
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::live::{Live, applied_state};
 use crate::model::{Capture, Change, Contents, LogModel, Model, Stamp};

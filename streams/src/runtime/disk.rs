@@ -399,8 +399,8 @@ impl Checkpoint for Saved {
                 }
             }
             let header = match last {
-                Some(last) => postcard::to_stdvec(&(header, last)),
-                None => postcard::to_stdvec(&header),
+                Some(last) => postcard::to_vec(&(header, last)),
+                None => postcard::to_vec(&header),
             };
             ingestion.write(HEADER_KEY, header.map_err(io::Error::other)?)?;
             ingestion.finish()

@@ -206,7 +206,7 @@ mod tests {
         let mut store = stores
             .store(deployment.topics["app-count-state"].0, 1)
             .unwrap();
-        store.apply(([b'k'].into(), Some([1].into())));
+        store.apply((b"k".as_slice().into(), Some([1].into())));
         store.write_checkpoint().unwrap();
         let mut owner = session::join(&instance, &deployment).unwrap();
         in_time(owner.next()).await.unwrap();

@@ -19,7 +19,7 @@ pub(super) async fn follow(session: &Session) -> Infallible {
     let order_matters = plan.stages.iter().any(Stage::order_matters);
     let time_matters = plan.stages.iter().any(Stage::carries_time);
     if instance.until != Until::Stopped || !(order_matters || time_matters) {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     let interval = if order_matters {
         FRONTIER_INTERVAL

@@ -278,7 +278,7 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
                 continue;
             };
             bytes.clear();
-            postcard::to_io(meta, &mut bytes)?;
+            postcard::to_extend(meta, &mut bytes)?;
             let start = bytes.len();
             self.format.write(value, &mut bytes)?;
             (self.round_trips).note(&self.format, value, &bytes[start..])?;

@@ -4,8 +4,10 @@
 //! until the rest has that hash. Postcard has no names, and is then read as the fields that are
 //! left.
 
-use postcard::Error;
+use std::convert::Infallible;
+
 use postcard::de_flavors::Slice;
+use postcard::{DeserializerError, UnexpectedEnd};
 use serde::Deserialize;
 use serde::de::value::U32Deserializer;
 use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
@@ -13,6 +15,8 @@ use serde::de::{self, DeserializeSeed, Deserializer, Visitor};
 use super::Stored;
 use super::format::id_of;
 use super::shape::{self, Field, Named, Names};
+
+type Error = DeserializerError<UnexpectedEnd, Infallible>;
 
 /// Enough for any set of 13 optional fields, or for three of 35.
 const MAX_GUESSES: usize = 8192;

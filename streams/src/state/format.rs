@@ -72,7 +72,7 @@ impl<T: Stored> Format<T> {
     pub(crate) fn write(&self, value: &T, out: &mut Vec<u8>) -> Result<(), BoxError> {
         out.extend_from_slice(&self.id.to_be_bytes());
         if self.is_postcard {
-            postcard::to_io(value, out)?;
+            postcard::to_extend(value, out)?;
         } else {
             nulls::write(value, out)?;
         }
@@ -337,7 +337,8 @@ mod tests {
     #[test]
     fn a_deep_value_in_postcard_is_read_and_converted() {
         let id = id_of(&shape::trace::<Deep<u64>>().shape, true);
-        let bytes = postcard::to_extend(&deep(3_u64), id.to_be_bytes().to_vec()).unwrap();
+        let mut bytes = id.to_be_bytes().to_vec();
+        postcard::to_extend(&deep(3_u64), &mut bytes).unwrap();
         assert_eq!(format::<Deep<u64>>().read(&bytes).unwrap(), deep(3));
         let upgrades = Upgrade::all(|old: Deep<u64>| old.len());
         assert_eq!(Format::<usize>::new(&upgrades).read(&bytes).unwrap(), 1);

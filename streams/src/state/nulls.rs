@@ -49,7 +49,8 @@ pub(super) fn write<T: Stored>(value: &T, out: &mut Vec<u8>) -> Result<(), BoxEr
     if depths.iter().all(|depth| *depth == 0) || keeps_depths::<T>(&out[start..], &depths) {
         return Ok(());
     }
-    let note = postcard::to_extend(&depths, vec![NOTE])?;
+    let mut note = vec![NOTE];
+    postcard::to_extend(&depths, &mut note)?;
     out.splice(start..start, note);
     if read::<T>(&out[start..]).is_err() {
         return Err("its type cannot read back the `Some(None)` that it has written".into());

@@ -112,7 +112,7 @@ fn has_optional_field<T: Stored>(choice: u32) -> bool {
 }
 
 fn round_trips<T: Stored>(sample: &T) -> bool {
-    postcard::to_stdvec(sample).is_ok_and(|bytes| {
+    postcard::to_vec(sample).is_ok_and(|bytes| {
         postcard::take_from_bytes::<T>(&bytes).is_ok_and(|(_, rest)| rest.is_empty())
     })
 }

@@ -152,7 +152,7 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             }
             let partition = key.map_or(0, |key| partition_of_key(key, count));
             value.clear();
-            postcard::to_io(&envelope(event, needs), &mut value)?;
+            postcard::to_extend(&envelope(event, needs), &mut value)?;
             let start = value.len();
             self.format.write(&event.value, &mut value)?;
             // The receiver reports an event that it cannot read.
@@ -176,7 +176,7 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             mark.frontier = pass.mark().frontier;
         }
         let report = Some((mark, pass.has_lag));
-        let value = postcard::to_stdvec(&Envelope::Mark {
+        let value = postcard::to_vec(&Envelope::Mark {
             sender: pass.partition().try_into()?,
             watermark_ms: mark.watermark.as_millis(),
             frontier: mark.frontier,

@@ -47,7 +47,7 @@ impl Task {
     fn oldest_input(&mut self, now: Now) -> Result<Option<usize>> {
         if let [only] = &mut self.inputs[..] {
             only.peek(now)?;
-            return Ok(Some(0).filter(|_| only.has_head()));
+            return Ok(only.has_head().then_some(0));
         }
         let mut oldest = None;
         for (index, input) in self.inputs.iter_mut().enumerate() {
@@ -63,7 +63,7 @@ impl Task {
         let Some((time, _, true, _, index)) = oldest else {
             return Ok(None);
         };
-        Ok(Some(index).filter(|_| !self.is_ahead(index, time, now)))
+        Ok((!self.is_ahead(index, time, now)).then_some(index))
     }
 
     /// Whether an event of a backlog would only wait in an operator's state for a slower input.

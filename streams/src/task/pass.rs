@@ -202,7 +202,7 @@ impl<'a> Pass<'a> {
             return Carried::default();
         };
         let input = &self.inputs[*input];
-        let topic = Some(&*input.topic).filter(|_| !input.is_moved());
+        let topic = (!input.is_moved()).then_some(&*input.topic);
         Carried::of_record(record, topic, self.partition(), self.step().needs.place)
     }
 

@@ -82,7 +82,7 @@ impl Task {
             }
         }
         if holds != self.holds {
-            let value = postcard::to_stdvec(&holds)?;
+            let value = postcard::to_vec(&holds)?;
             log.write(HOLDS_KEY, (!holds.is_empty()).then_some(&value[..]))?;
             self.holds = holds;
         }

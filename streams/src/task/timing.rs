@@ -126,7 +126,7 @@ impl Moved {
     /// Stores what the senders have reported, which may be too much for an offset's metadata.
     pub(super) fn flush(&mut self, topic: &str, log: &mut StateLog) -> Result<(), BoxError> {
         if std::mem::take(&mut self.has_new_marks) {
-            let marks = postcard::to_stdvec(self.senders.marks())?;
+            let marks = postcard::to_vec(self.senders.marks())?;
             log.write(&key("marks", topic), Some(&marks))?;
         }
         Ok(())

@@ -173,7 +173,7 @@ impl Program {
             Self::Absence => (each.filter(|it| near(it, 0..=SPAN - 1).is_empty()))
                 .map(|event| pair(event, None))
                 .collect(),
-            Self::SortedPairs => (left.chunks_exact(2))
+            Self::SortedPairs => (left.as_chunks::<2>().0.iter())
                 .map(|two| vec![i64::from(two[0].id + two[1].id)])
                 .collect(),
         }

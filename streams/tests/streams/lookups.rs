@@ -372,8 +372,8 @@ fn versions_that_were_stored_as_one_entry_are_cut_into_pages() {
     let first = entry("with_table/0/0".into());
     let format = &postcard::take_from_bytes::<Vec<Time>>(&first).unwrap().1[..4];
     let page = |seconds: std::ops::Range<u64>| {
-        let times = postcard::to_stdvec(&Vec::from_iter(seconds.clone().map(time))).unwrap();
-        let rows = postcard::to_stdvec(&Vec::from_iter(seconds.map(Some))).unwrap();
+        let times = postcard::to_vec(&Vec::from_iter(seconds.clone().map(time))).unwrap();
+        let rows = postcard::to_vec(&Vec::from_iter(seconds.map(Some))).unwrap();
         [&times, format, &rows].concat()
     };
     test.store(b"with_table/0/0", &page(0..400));
@@ -385,7 +385,7 @@ fn versions_that_were_stored_as_one_entry_are_cut_into_pages() {
     assert_eq!(test.output(&out).take(), expected);
 
     // Later versions must read this stored form.
-    let ends = postcard::to_stdvec(&vec![time(128), time(256)]).unwrap();
+    let ends = postcard::to_vec(&vec![time(128), time(256)]).unwrap();
     assert!(entry("with_table/4/0".into()).starts_with(&ends));
     let second_page = format!("with_table/3/{},0", time(256).as_millis());
     assert_eq!(entry(second_page), page(128..256));

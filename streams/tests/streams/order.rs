@@ -154,7 +154,8 @@ fn an_aggregate_that_commutes_waits_only_if_its_changes_are_used() {
 
 #[test]
 fn the_driver_gives_results_beside_quiet_partitions_without_waiting() {
-    let settings: [fn(Topic<String, String>) -> Topic<String, String>; 6] = [
+    type Setting = fn(Topic<String, String>) -> Topic<String, String>;
+    let settings: [Setting; 6] = [
         |topic| topic,
         |topic| topic.max_delay(seconds(30)),
         |topic| topic.max_delay(Duration::MAX),

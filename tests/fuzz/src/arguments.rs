@@ -34,7 +34,7 @@ fn is_harmless(text: &str) -> bool {
 
 fn time(text: &str) -> Option<()> {
     let now = Timestamp::from_second(1_700_000_000).expect("a time");
-    let now = now.to_zoned(TimeZone::fixed(offset(2)));
+    let now = now.to_zoned_datetime(TimeZone::fixed(offset(2)));
     let time_ms = time_spec::parse_ms(text, &now)?;
     if let Ok(time) = Timestamp::from_millisecond(time_ms) {
         assert_eq!(time_spec::parse_ms(&time.to_string(), &now), Some(time_ms));

@@ -105,7 +105,7 @@ pub(crate) fn streams_state(input: &[u8]) -> bool {
         return false;
     };
     let test = start(usize::from(*program) % PROGRAMS.len());
-    for entry in parts::split(entries).chunks_exact(2) {
+    for entry in parts::split(entries).as_chunks::<2>().0 {
         test.store(entry[0], entry[1]);
     }
     let ran = catch_unwind(AssertUnwindSafe(|| {

@@ -9,7 +9,7 @@ use highwater_proto::TopicId;
 use highwater_tests::data_files::{FileKind, files, flip_bit, flip_bits_of_frames};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::places;
-use rand::Rng as _;
+use rand::RngExt as _;
 use uuid::Uuid;
 
 use super::disks_lost::{GROUPS_TOPIC, lose, replace};

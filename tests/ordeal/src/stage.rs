@@ -14,7 +14,7 @@ use highwater_tests::checker::incremental::PARTITIONS;
 use highwater_tests::stamp::Place;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::Options;
 use super::audit::Audit;

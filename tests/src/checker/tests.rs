@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use highwater_proto::{PartitionIndex, TopicId};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
 use super::*;

@@ -10,7 +10,7 @@ use highwater_proto::batch::Compression;
 use highwater_proto::{ProducerEpoch, ProducerId};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::source::{Encoding, Recorder, Source, Write};
 use super::{Shared, batch, now_ms};
@@ -51,7 +51,7 @@ impl Generator {
     /// Chooses at least one and at most `most` of the partitions.
     pub(super) fn choose(&mut self, places: &[Place], most: usize) -> Vec<Place> {
         let count = self.random.random_range(1..=most);
-        let chosen = places.choose_multiple(&mut self.random, count);
+        let chosen = places.sample(&mut self.random, count);
         chosen.copied().collect()
     }
 

@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use highwater_proto::batch::{BatchBuilder, BatchHeader, Compression, Header, NewRecord, Records};
 use highwater_proto::{Offset, PartitionIndex, Reason, TopicId, v1};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::TcpIncoming;

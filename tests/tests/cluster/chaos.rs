@@ -1,7 +1,7 @@
 //! Faults of all kinds, one after the other and on top of each other, from one seed.
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::cluster::scene::{BROKERS, Scene, lingering, rounds, wait_for_acks_in};
 

@@ -13,7 +13,7 @@ use highwater_kit::wait_for;
 use highwater_tests::group_diary::{Happening, Line, Ownership};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::scene::{BROKERS, Scene, rounds};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use highwater_client::{Client, Producer, Rebalance, Record};
 use highwater_kit::until;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 

@@ -6,7 +6,7 @@ use highwater_tests::history::{Ledger, SendBatch};
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::api::named;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::cluster::scene::{BROKERS, Scene, calm, rounds, wait_for_acks_in};
 

@@ -5,7 +5,7 @@ use highwater_kit::cluster::Cluster;
 use highwater_kit::{quick_or_thorough, wait_for};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::cluster::scene::{Scene, calm, rounds, setup, wait_for_acks_in};
 

@@ -8,7 +8,7 @@ use highwater_proto::Reason;
 use highwater_proto::v1::ClusterMetadata;
 use highwater_tests::workload::api::{Api, Failure};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::cluster::scene::{BROKERS, Scene, rounds, setup};
 

@@ -3,7 +3,7 @@
 use highwater_tests::checker::Circumstances;
 use highwater_tests::workload::{Load, Sizes};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::faults::scene::{Scene, rounds, setup};
 

@@ -8,7 +8,7 @@ use highwater_tests::checker::FinalLog;
 use highwater_tests::stamp::Place;
 use highwater_tests::workload::Load;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::faults::scene::{Scene, expiring, rounds, setup};
 

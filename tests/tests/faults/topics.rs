@@ -12,7 +12,7 @@ use highwater_tests::topic_model::{Change, Told, Topic, TopicModel};
 use highwater_tests::workload::api::{Api, Failure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::faults::scene::{Scene, rounds, setup};
 

@@ -8,7 +8,9 @@ pub(crate) mod pem;
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
+use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use webpki::EndEntityCert;
@@ -20,6 +22,17 @@ pub use pem::{Form, certificates, encode_certificates, encode_key, private_key};
 
 /// Far above the bundle of all public authorities; a revocation list may have 400,000 entries.
 const MAX_FILE_BYTES: usize = 32 << 20;
+
+/// The cryptography of every TLS configuration. It is never the default of the process, which a
+/// program that embeds a broker may have changed.
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "for lack of post-quantum algorithms; see docs/decisions/0006-ring-for-tls.md"
+)]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
 
 /// What is wrong with the content of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

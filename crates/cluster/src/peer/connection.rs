@@ -16,7 +16,7 @@ use highwater_proto::internal::v1::peer_service_client::PeerServiceClient;
 use highwater_proto::internal::v1::{self, ControlRequest, DataRequest, Hello};
 use highwater_proto::{ApiError, BrokerId};
 use prometheus::IntCounter;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio_stream::Stream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};

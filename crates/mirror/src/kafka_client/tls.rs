@@ -30,7 +30,7 @@ impl KafkaTls {
             Some(path) => tls::certificates(&read(path)?).map_err(|why| unusable(path, why))?,
             None => rustls_native_certs::load_native_certs().certs,
         });
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = highwater_auth::tls::crypto_provider();
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")

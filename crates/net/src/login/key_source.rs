@@ -95,7 +95,7 @@ impl Downloader {
         let (ca_file, token_file) = (&config.keys_ca, &config.keys_token_file);
         let authorities = authorities(ca_file).with_context(|| named("keys_ca", ca_file))?;
         let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into())
+            .unversioned_rustls_crypto_provider(highwater_auth::tls::crypto_provider())
             .root_certs(authorities);
         Ok(Self {
             tls: tls.build(),
@@ -233,7 +233,7 @@ mod tests {
         std::fs::write(&config.keys_token_file, "secret\n").unwrap();
         let (chain, key) = authority.issue(&["issuer.test", "keys.test"], |_| {});
         let identity = tls::Identity::parse(chain.as_bytes(), key.as_bytes()).unwrap();
-        let provider = rustls::crypto::ring::default_provider().into();
+        let provider = highwater_auth::tls::crypto_provider();
         let server = ServerConfig::builder_with_provider(provider);
         let server = server.with_safe_default_protocol_versions().unwrap();
         let server = server.with_no_client_auth();

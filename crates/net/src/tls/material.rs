@@ -9,7 +9,6 @@ use highwater_auth::tls::{Form, Identity, certificates};
 use highwater_config::{AuthMethod, Config};
 use highwater_proto::BrokerId;
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoClientAuth;
 use rustls::server::NoServerSessionStorage;
@@ -384,7 +383,7 @@ fn server_config(
     protocol: &[u8],
 ) -> Result<ServerConfig, Problem> {
     let checks_clients = verifier.offer_client_auth();
-    let mut config = ServerConfig::builder_with_provider(provider())
+    let mut config = ServerConfig::builder_with_provider(highwater_auth::tls::crypto_provider())
         .with_protocol_versions(versions)
         .map_err(unusable)?
         .with_client_cert_verifier(verifier)
@@ -400,7 +399,7 @@ fn server_config(
 }
 
 fn client_config(identity: &Identity, trusted: RootCertStore) -> Result<ClientConfig, Problem> {
-    let mut config = ClientConfig::builder_with_provider(provider())
+    let mut config = ClientConfig::builder_with_provider(highwater_auth::tls::crypto_provider())
         .with_protocol_versions(BETWEEN_BROKERS)
         .map_err(unusable)?
         .with_root_certificates(trusted)
@@ -413,10 +412,6 @@ fn client_config(identity: &Identity, trusted: RootCertStore) -> Result<ClientCo
 
 fn unusable(error: rustls::Error) -> Problem {
     Problem::Unusable(error.to_string())
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
 }
 
 /// The authorities of a file, without those that `lists` revoke.

@@ -224,7 +224,7 @@ async fn intrude(
 ) -> std::io::Error {
     let mut trusted = rustls::RootCertStore::empty();
     trusted.add(authority.0.der().clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = highwater_auth::tls::crypto_provider();
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

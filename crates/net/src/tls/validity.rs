@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use highwater_auth::certificate::Names;
 use highwater_auth::tls::Flaw;
-use rustls::crypto::ring;
+use highwater_auth::tls::crypto_provider;
 use rustls::pki_types::{CertificateDer, TrustAnchor, UnixTime};
 use webpki::{EndEntityCert, Error, KeyUsage};
 
@@ -69,7 +69,7 @@ fn verify(
 ) -> Result<(), Error> {
     let (certificate, intermediates) = chain.split_first().ok_or(Error::BadDer)?;
     let certificate = EndEntityCert::try_from(certificate)?;
-    let algorithms = ring::default_provider().signature_verification_algorithms;
+    let algorithms = crypto_provider().signature_verification_algorithms;
     let verified = certificate.verify_for_usage(
         algorithms.all,
         authorities,

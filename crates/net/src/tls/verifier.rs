@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use highwater_auth::revocation::{Refusal, RevocationLists};
+use highwater_auth::tls::crypto_provider;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -34,7 +34,8 @@ impl Verifier {
         lists: Arc<RevocationLists>,
         is_optional: bool,
     ) -> Result<Self, Problem> {
-        let (authorities, provider) = (Arc::new(authorities), ring::default_provider().into());
+        let authorities = Arc::new(authorities);
+        let provider = crypto_provider();
         let mut inner = WebPkiClientVerifier::builder_with_provider(authorities.clone(), provider);
         if is_optional {
             inner = inner.allow_unauthenticated();
@@ -61,9 +62,7 @@ pub(super) fn revocation_of(
     // The verifiers of rustls do not tell which path they have found.
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let path = certificate.verify_for_usage(
-        ring::default_provider()
-            .signature_verification_algorithms
-            .all,
+        crypto_provider().signature_verification_algorithms.all,
         &authorities.roots,
         intermediates,
         now,

@@ -271,7 +271,7 @@ fn the_header_keeps_its_bytes_with_and_without_a_landmark() {
     for (last, end) in [(None, &[][..]), (Some(landmark), &[6, 0x80, 1][..])] {
         let (mut saved, ..) = disk.checkpoint("task").unwrap();
         saved.write(Vec::new(), 7, last).unwrap();
-        let time = postcard::to_stdvec(&saved.complete_at).unwrap();
+        let time = postcard::to_vec(&saved.complete_at).unwrap();
         let header = saved.keyspace.get(HEADER_KEY).unwrap().unwrap();
         assert_eq!(*header, *[&[7][..], &time, end].concat());
         let as_released: Header = postcard::from_bytes(&header).unwrap();

@@ -28,7 +28,7 @@ impl Following {
         Self {
             sightings: Sightings::new(wait),
             frontier: Position::MIN,
-            limit: Some(Position::MIN).filter(|_| has_writers),
+            limit: has_writers.then_some(Position::MIN),
             is_final: false,
         }
     }

@@ -221,13 +221,13 @@ impl Draft {
         let key = value.end..self.bytes.len();
         if let Some(carried) = origin.and_then(|kept| kept.carried.clone()) {
             let stored = carried.into_stored().unwrap_or_default();
-            postcard::to_io(&stored, &mut self.bytes)?;
+            postcard::to_extend(&stored, &mut self.bytes)?;
         }
         let metadata = key.end..self.bytes.len();
         let arrival = origin.and_then(|kept| kept.arrival.as_ref());
         let record = arrival.map(|it| self.add_record(it)).transpose()?;
         self.events.push(Encoded {
-            key: Some(key).filter(|_| has_key),
+            key: has_key.then_some(key),
             value,
             metadata,
             record,
@@ -297,7 +297,8 @@ impl Draft {
             sources: inputs.collect(),
             records: &batch,
         };
-        let bytes = postcard::to_extend(&block, Vec::with_capacity(BLOCK_BYTES))?;
+        let mut bytes = Vec::with_capacity(BLOCK_BYTES);
+        postcard::to_extend(&block, &mut bytes)?;
         Ok((bytes, batch))
     }
 }
@@ -334,12 +335,12 @@ fn read_origin(
             Some(input) => kept.arrival = Some(Arrival { input, record }),
             // After an upgrade or with another number of tasks, no dead letter could be replayed.
             None if kept.carried.is_none() => {
-                let topic = Some(&*source.topic).filter(|_| !source.is_repartition_topic);
+                let topic = (!source.is_repartition_topic).then_some(&*source.topic);
                 kept.carried = Some(Carried::of_record(&record, topic, source.partition, true));
             }
             None => {}
         }
     }
     let has_origin = kept.arrival.is_some() || kept.carried.is_some();
-    Ok(Some(Box::new(kept)).filter(|_| has_origin))
+    Ok(has_origin.then(|| Box::new(kept)))
 }

@@ -203,7 +203,7 @@ impl Gate {
                 pass.hold();
                 return Some(Decision::Wait);
             }
-            let position = Some(AT_ONCE).filter(|_| waits == Waits::InArrivalOrder);
+            let position = (waits == Waits::InArrivalOrder).then_some(AT_ONCE);
             return Some(Decision::Event(position));
         }
         let released = &self.released.key;
@@ -246,7 +246,7 @@ impl Gate {
         };
         let is_due = position < bound || is_due_anyway;
         // A backfill does not run all the operators that would need the timer's results.
-        Some((time, position)).filter(|_| is_due && pass.fill.is_none())
+        (is_due && pass.fill.is_none()).then_some((time, position))
     }
 
     fn fire(
@@ -316,7 +316,7 @@ impl Gate {
 
     pub(super) fn flush(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
         if std::mem::take(&mut self.is_changed) {
-            let value = postcard::to_stdvec(&self.released)?;
+            let value = postcard::to_vec(&self.released)?;
             log.write(self.changelog_key.as_bytes(), Some(&value))?;
         }
         Ok(())

@@ -13,7 +13,7 @@ use highwater_streams::aggregate::{count, max, mean, min, sum};
 use highwater_streams::{App, Topic, Tumbling, Windowed, at};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rustix::process::Signal;
 
 use super::processes::{Process, broker_of_parent};

@@ -9,7 +9,7 @@ use highwater_kit::ReservedPort;
 use highwater_kit::network::Network;
 use highwater_streams::{App, Status, Topic};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{Cluster, app, assert_numbers, in_time, pair, runs, send_numbers, setting, until};
 use crate::fixture::{minutes, seconds};

@@ -125,9 +125,9 @@ async fn write_value(
     format: u32,
     value: impl Serialize,
 ) {
-    let mut bytes = postcard::to_stdvec(&head).unwrap();
+    let mut bytes = postcard::to_vec(&head).unwrap();
     bytes.extend(format.to_be_bytes());
-    bytes.extend(postcard::to_stdvec(&value).unwrap());
+    bytes.extend(postcard::to_vec(&value).unwrap());
     let producer = cluster.client.producer().override_owner().build().unwrap();
     let sent = producer.send(record.value(&bytes)).await.unwrap();
     sent.await.unwrap();

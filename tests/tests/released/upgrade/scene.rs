@@ -131,7 +131,6 @@ impl Scene {
     }
 
     /// Asks a broker for a compacted topic.
-    #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
     pub(crate) fn compacted_topic(
         &self,
         number: u32,
@@ -144,7 +143,6 @@ impl Scene {
     }
 
     /// Asks the broker `number` to create a topic.
-    #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
     pub(crate) fn create_at(
         &self,
         number: u32,
@@ -158,7 +156,6 @@ impl Scene {
     }
 
     /// Commits an empty transaction under `id`. Asks `broker` first.
-    #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
     pub(crate) fn transact(&self, broker: u32, id: &str) -> Result<(), highwater_client::Error> {
         let address = self.cluster.broker(broker).address().to_string();
         self.runtime.block_on(async {
@@ -169,7 +166,6 @@ impl Scene {
     }
 
     /// Asks for the latest feature level.
-    #[allow(clippy::result_large_err, reason = "the error of the client as it is")]
     pub(crate) fn upgrade(&self) -> Result<u32, highwater_client::Error> {
         self.runtime.block_on(self.admin.upgrade_cluster())
     }

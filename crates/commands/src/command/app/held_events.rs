@@ -170,7 +170,7 @@ fn split(bytes: &[u8], released: Option<&SortKey>, tasks: u32) -> Result<BTreeMa
             sources: block.sources.clone(),
             records: &batch,
         };
-        blocks.insert(task, postcard::to_stdvec(&share)?);
+        blocks.insert(task, postcard::to_vec(&share)?);
     }
     Ok(blocks)
 }
@@ -266,7 +266,7 @@ mod tests {
             }],
             records: &batch.finish(Compression::None, None).unwrap(),
         };
-        postcard::to_stdvec(&block).unwrap()
+        postcard::to_vec(&block).unwrap()
     }
 
     fn record(task: u32, key: &str, value: Option<&[u8]>) -> SavedRecord {
@@ -284,7 +284,7 @@ mod tests {
             key: sort_key(time_ms),
             has_overtaken: false,
         };
-        let value = postcard::to_stdvec(&released).unwrap();
+        let value = postcard::to_vec(&released).unwrap();
         record(task, "/released/fold", Some(&value))
     }
 

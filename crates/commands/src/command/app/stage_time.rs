@@ -108,7 +108,7 @@ impl StageTime {
             holds.extend(self.lowest_holds());
         }
         if !holds.is_empty() {
-            let holds = postcard::to_stdvec(&holds).expect("a list of names and times");
+            let holds = postcard::to_vec(&holds).expect("a list of names and times");
             entries.push((HOLDS_KEY, holds));
         }
         entries
@@ -238,7 +238,7 @@ mod tests {
     fn a_step_keeps_the_lowest_watermark_that_it_has_handed_on() {
         let mut time = time(None, &["70", "50"], &[]);
         for (task, holds) in [(0, &[("all", 60), ("one", 60)][..]), (1, &[("all", 40)])] {
-            let value = postcard::to_stdvec::<[(&str, i64)]>(holds).unwrap();
+            let value = postcard::to_vec::<[(&str, i64)]>(holds).unwrap();
             time.read(task, HOLDS_KEY, Some(&value));
         }
         assert_eq!(time.lowest_holds(), [("all".to_owned(), 40)]);
@@ -251,7 +251,7 @@ mod tests {
             let first = vec![("all/ended", 90_i64), ("one/ended", 80)];
             let second = vec![("all/ended", 95)];
             for (task, holds) in [(0, first), (1, second)] {
-                time.read(task, HOLDS_KEY, Some(&postcard::to_stdvec(&holds).unwrap()));
+                time.read(task, HOLDS_KEY, Some(&postcard::to_vec(&holds).unwrap()));
             }
             let (_, holds) = time.entries().pop().unwrap();
             let holds: Vec<(&str, i64)> = postcard::from_bytes(&holds).unwrap();
@@ -263,7 +263,7 @@ mod tests {
     fn a_task_without_state_gets_no_hold_from_one_that_is_ahead() {
         let holds = |committed: &[i64]| {
             let mut time = time(MOVED, &["70"], committed);
-            let value = postcard::to_stdvec(&vec![("step", 60_i64)]).unwrap();
+            let value = postcard::to_vec(&vec![("step", 60_i64)]).unwrap();
             time.read(0, HOLDS_KEY, Some(&value));
             time.lowest_holds().len()
         };

@@ -218,7 +218,6 @@ impl StoredApp {
 }
 
 /// Treats a missing group as an empty one.
-#[expect(clippy::result_large_err, reason = "the error of the client")]
 pub(crate) fn or_no_group<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {
     match answer {
         Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(T::default()),

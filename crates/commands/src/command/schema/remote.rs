@@ -79,7 +79,7 @@ impl RemoteOptions {
             .iter()
             .map(|it| Certificate::from_der(it).to_owned());
         let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(rustls::crypto::ring::default_provider().into())
+            .unversioned_rustls_crypto_provider(highwater_auth::tls::crypto_provider())
             .root_certs(RootCerts::new_with_certs(&Vec::from_iter(authorities)));
         let agent = (Agent::config_builder().tls_config(tls.build()))
             .timeout_global(Some(TIMEOUT))

@@ -256,7 +256,7 @@ fn windows(window: Window) -> Windows {
 
 fn without_closing(events: &Events) -> Events {
     let keyed = events.map_events(|key, value, _| (*key, value));
-    keyed.filter_map(|(key, value)| Some(value).filter(|_| key < FIRST_CLOSING_KEY))
+    keyed.filter_map(|(key, value)| (key < FIRST_CLOSING_KEY).then_some(value))
 }
 
 fn match_value(found: Match<i64>) -> i64 {

@@ -162,7 +162,7 @@ fn on_time(random: &mut StdRng, program: &Program, kind: InputKind) -> Vec<Recor
             topic,
             partition: partition_of(program, topic, key),
             key,
-            value: Some(random.random_range(0..1000)).filter(|_| !is_delete),
+            value: (!is_delete).then_some(random.random_range(0..1000)),
             time_ms,
         });
     }

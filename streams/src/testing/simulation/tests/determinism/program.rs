@@ -205,7 +205,7 @@ impl Program {
             partitions: usual_partitions + u32::from(random.random_ratio(1, 6)),
             disorder_ms: pick(random, &[0, 0, 200, 1000]),
             max_delay_ms: pick(random, &[None, None, None, None, Some(1500)]),
-            idle_after_ms: Some(1000).filter(|_| may_idle && random.random_ratio(1, 3)),
+            idle_after_ms: (may_idle && random.random_ratio(1, 3)).then_some(1000),
         });
         let mut program = Self {
             topics,
