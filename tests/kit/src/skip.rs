@@ -17,11 +17,13 @@ pub fn skip(why: &str) {
 #[must_use]
 pub fn example_or_skip(name: &str) -> Option<PathBuf> {
     let tests = std::env::current_exe().expect("a test program has a path");
-    let profile = tests.ancestors().nth(2).expect("tests are in PROFILE/deps");
-    let program = profile.join("examples").join(name);
-    if !program.exists() {
+    // How deep the test programs lie in the profile's directory is up to cargo.
+    let program = tests
+        .ancestors()
+        .map(|directory| directory.join("examples").join(name))
+        .find(|program| program.is_file());
+    if program.is_none() {
         skip(&format!("`cargo build --example {name}` has not been run"));
-        return None;
     }
-    Some(program)
+    program
 }
