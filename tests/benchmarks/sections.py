@@ -183,9 +183,11 @@ def transaction_rates(plan: Plan) -> Blocks:
 def stream_processing(plan: Plan) -> Blocks:
     program = binary("nexmark")
     assert program.exists(), f"{program} is missing: build the package highwater-benchmarks"
-    pairs, events = plan.scaled(1), plan.at_most(10_000_000)
+    pairs = plan.scaled(3)
+    events = plan.at_most(2_000_000)
+    queries = ["q0", "q5", "q7", "q8", "q11", "dedup"]
     with scratch() as folder:
-        figures = list(nexmark.compare(folder, "streams", pairs, events, ["q0"]))
+        figures = list(nexmark.compare(folder, "streams", pairs, events, queries))
     sides = "`highwater-streams`", f"Kafka Streams {kafka_version('streams')}"
     method = "one pair." if pairs == 1 else f"{pairs} pairs."
     return {"streams": plan.block(method, compared(*sides, figures))}

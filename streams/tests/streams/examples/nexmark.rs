@@ -101,3 +101,36 @@ fn new_sellers() {
         read::<Person>("persons").filter(|(second, one)| sales.contains(&(second / 10, one.id)));
     assert_answer("q8", sellers.map(|(_, person)| person.name));
 }
+
+#[test]
+fn bids_per_session() {
+    // For each bidder: the time of the last bid, and the number of bids in each session.
+    let mut bidders: BTreeMap<u64, (i64, Vec<u64>)> = BTreeMap::new();
+    for (_, bid) in read::<Bid>("bids") {
+        let (last_ms, sessions) = bidders.entry(bid.bidder).or_default();
+        if bid.time.as_millis() - *last_ms >= 10_000 {
+            sessions.push(0);
+        }
+        *sessions.last_mut().unwrap() += 1;
+        *last_ms = bid.time.as_millis();
+    }
+    assert_answer("q11", bidders.into_values().flat_map(|(_, counts)| counts));
+}
+
+#[test]
+fn first_bids() {
+    let mut passed_ms = BTreeMap::new();
+    let mut expected = Vec::new();
+    for (_, bid) in read::<Bid>("bids") {
+        let last_ms = passed_ms.entry((bid.auction, bid.bidder)).or_insert(0);
+        if bid.time.as_millis() - *last_ms >= 10_000 {
+            *last_ms = bid.time.as_millis();
+            expected.push(BTreeMap::from([
+                ("auction", bid.auction),
+                ("bidder", bid.bidder),
+            ]));
+        }
+    }
+    assert!(expected.len() < read::<Bid>("bids").count());
+    assert_answer("dedup", expected.into_iter());
+}

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use highwater_streams::aggregate::max;
-use highwater_streams::{App, Sliding, Stored, Stream, Time, Topic, Tumbling, Value};
+use highwater_streams::{App, Session, Sliding, Stored, Stream, Time, Topic, Tumbling, Value};
 use serde::{Deserialize, Serialize};
 
 use super::events::{Auction, Person};
@@ -28,6 +28,13 @@ pub(crate) struct Offer {
     pub(crate) price: u64,
 }
 
+/// Who has bid on what.
+#[derive(Clone, Serialize, Deserialize)]
+struct Interest {
+    auction: u64,
+    bidder: u64,
+}
+
 fn topic<V: Value + Stored>(name: &str) -> Topic<u64, V> {
     Topic::json(name)
 }
@@ -37,6 +44,7 @@ pub(crate) fn app(query: &str, name: &str) -> Option<App> {
     let (app, results) = (App::new(name), format!("{name}-results"));
     let bids = || app.stream(&topic::<Selected>("bids"));
     let offers = || app.stream(&topic::<Offer>("bids"));
+    let interests = || app.stream(&topic::<Interest>("bids"));
     match query {
         "q0" => bids().to(&topic(&results)),
         "q1" => bids().map(in_euros).to(&topic(&results)),
@@ -46,6 +54,8 @@ pub(crate) fn app(query: &str, name: &str) -> Option<App> {
         "q5" => hot_items(&offers()).to(&topic(&results)),
         "q7" => highest_bids(&offers()).to(&topic(&results)),
         "q8" => new_sellers(&app).to(&topic(&results)),
+        "q11" => bids_per_session(&interests()).to(&topic(&results)),
+        "dedup" => first_bids(&interests()).to(&Topic::json(&results)),
         _ => return None,
     }
     Some(app)
@@ -104,4 +114,20 @@ fn new_sellers(app: &App) -> Stream<u64, String> {
             let (name, has_sold) = window.value;
             name.filter(|_| has_sold)
         })
+}
+
+/// The number of bids in each session of a bidder.
+fn bids_per_session(interests: &Stream<u64, Interest>) -> Stream<u64, u64> {
+    interests
+        .key_by(|interest| interest.bidder)
+        .window(Session::with_gap(WINDOW))
+        .count()
+        .map(|session| session.value)
+}
+
+/// Drops a bid if its bidder's bid on the same auction has passed less than a window before.
+fn first_bids(interests: &Stream<u64, Interest>) -> Stream<String, Interest> {
+    interests
+        .key_by(|interest| format!("{}/{}", interest.auction, interest.bidder))
+        .deduplicate(WINDOW)
 }
