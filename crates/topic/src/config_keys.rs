@@ -181,7 +181,7 @@ fn listed_if_set() -> impl Iterator<Item = &'static Key> {
     KAFKA_ONLY.iter().chain(TIERING).chain(own())
 }
 
-/// The configs that Kafka 4.3 does not have, and that are listed only if they are set.
+/// The configs that Kafka does not have, and that are listed only if they are set.
 pub fn own() -> impl Iterator<Item = &'static Key> {
     [&OWNER]
         .into_iter()

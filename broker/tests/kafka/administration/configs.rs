@@ -7,7 +7,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// The public keys of Kafka 4.3.1's `LogConfig`, each as name, type, default and broker synonym.
+/// The public keys of Kafka 4.4.0's `LogConfig`, each as name, type, default and broker synonym.
 const KAFKA_TOPIC_CONFIGS: &str = include_str!("kafka_topic_configs.txt");
 
 async fn edit(

@@ -1,4 +1,4 @@
-//! Every topic config. Names, types, ranges and defaults are those of Kafka 4.3, except that
+//! Every topic config. Names, types, ranges and defaults are those of Kafka 4.4, except that
 //! segments may be smaller and that Kafka has no `write.caching`.
 
 use highwater_proto::batch::Compression;
@@ -12,6 +12,7 @@ const ELECTION: &str = "Stored only: a leader always has every acknowledged reco
 const FILES: &str = "Stored only: the broker manages segment files and indexes by itself.";
 const FLUSH: &str = "If it is set, every batch is synced, also with `write.caching`.";
 const THROTTLE: &str = "Stored only: replication is not throttled by topic.";
+const UPLOADS: &str = "Stored only: uploads are also the backup, so a topic cannot delay them.";
 
 /// A config that Kafka does not have. Descriptions list it only if it is set.
 pub static OWNER: Key = Key {
@@ -92,32 +93,20 @@ fn subject_strategy(value: &Value) -> SubjectStrategy {
     named.unwrap_or_default()
 }
 
-/// The configs that concern queues. Kafka 4.4 has the first.
-pub static QUEUES: [Key; 2] = [
-    Key {
-        name: "errors.deadletterqueue.group.enable",
-        broker_name: None,
-        documentation: "Whether share groups may write their dead letters to the topic.",
-        kind: Kind::Flag,
-        effect: Effect::Honoured {
-            get: |config| Value::Flag(config.takes_dead_letters),
-            set: |config, value| config.takes_dead_letters = *value == Value::Flag(true),
-        },
-    },
-    Key {
-        name: "retention.wait.for.queues",
-        broker_name: None,
-        documentation: "Whether `retention.ms` spares the records that a share group has not \
+/// The configs of queues that Kafka does not have.
+pub static QUEUES: [Key; 1] = [Key {
+    name: "retention.wait.for.queues",
+    broker_name: None,
+    documentation: "Whether `retention.ms` spares the records that a share group has not \
                         finished, and its dead letters. Unless it is set, a group loses that \
                         protection after `retention.ms` without a worker. `retention.bytes` and \
                         trims always remove records.",
-        kind: Kind::Flag,
-        effect: Effect::Honoured {
-            get: |config| Value::Flag(config.waits_for_queues.unwrap_or(true)),
-            set: |config, value| config.waits_for_queues = Some(*value == Value::Flag(true)),
-        },
+    kind: Kind::Flag,
+    effect: Effect::Honoured {
+        get: |config| Value::Flag(config.waits_for_queues.unwrap_or(true)),
+        set: |config, value| config.waits_for_queues = Some(*value == Value::Flag(true)),
     },
-];
+}];
 
 /// The names of [`Validation`], in its order.
 const VALIDATIONS: [&str; 3] = ["none", "id", "full"];
@@ -363,6 +352,16 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
             set: |config, value| config.recompression.zstd_level = value.level(),
         },
     },
+    Key {
+        name: "errors.deadletterqueue.group.enable",
+        broker_name: None,
+        documentation: "Whether share groups may write their dead letters to the topic.",
+        kind: Kind::Flag,
+        effect: Effect::Honoured {
+            get: |config| Value::Flag(config.takes_dead_letters),
+            set: |config, value| config.takes_dead_letters = *value == Value::Flag(true),
+        },
+    },
     stored_only(
         "file.delete.delay.ms",
         Some("log.segment.delete.delay.ms"),
@@ -412,11 +411,32 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         THROTTLE,
     ),
     stored_only(
+        "max.decompressed.message.bytes",
+        Some("max.decompressed.message.bytes"),
+        Kind::Int(1, 2_147_483_639),
+        "2147483639",
+        "Stored only: the broker's `produce.max_decompressed_bytes` limits whole batches.",
+    ),
+    stored_only(
         "preallocate",
         Some("log.preallocate"),
         Kind::Flag,
         "false",
         FILES,
+    ),
+    stored_only(
+        "remote.copy.lag.bytes",
+        Some("log.remote.copy.lag.bytes"),
+        Kind::Long(-1),
+        "-1",
+        UPLOADS,
+    ),
+    stored_only(
+        "remote.copy.lag.ms",
+        Some("log.remote.copy.lag.ms"),
+        Kind::Long(-1),
+        "0",
+        UPLOADS,
     ),
     stored_only(
         "segment.index.bytes",
