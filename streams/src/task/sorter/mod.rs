@@ -109,10 +109,14 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
             self.left.load_due(pass, &self.gate)?;
             self.right.load_due(pass, &self.gate)?;
             let first = match (self.left.first(pass), self.right.first(pass)) {
-                (Some(left), Some(right))
-                    if left.order.cause() < right.order.cause()
-                        && !self.awaits_own_change(&left, &right) =>
-                {
+                (Some(left), Some(right)) if left.order.cause() < right.order.cause() => {
+                    if self.awaits_own_change(&left, &right) {
+                        // The change must not wait for the frontier, since the straggler will not.
+                        match self.right.pop(pass, None) {
+                            Some(change) => return Ok(Some(Next::Event(Side::Right(change)))),
+                            None => continue,
+                        }
+                    }
                     Some(left)
                 }
                 (left, right) => right.or(left),
