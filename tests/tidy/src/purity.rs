@@ -199,8 +199,11 @@ const IMPURE: &[&str] = &[
     "Uuid::new_v4",
 ];
 
-/// It draws its programs from seeds, and drives their calls on a runtime of its own.
-const GENERATED_TEST: &str = "streams/src/testing/simulation/tests/interruptions";
+/// These tests draw their programs from seeds, and drive their calls on a runtime of their own.
+const GENERATED_TESTS: [&str; 2] = [
+    "streams/src/testing/simulation/tests/determinism",
+    "streams/src/testing/simulation/tests/interruptions",
+];
 
 /// It hands the work of other crates to the runtime, and holds no rule.
 const SPAWNING: &str = "proto/src/task.rs";
@@ -215,7 +218,8 @@ fn pure_files_touch_no_clock_disk_network_or_randomness() {
             "{pure} is gone: PURE must follow"
         );
         let is_pure = |name: &str| {
-            name.starts_with(pure) && !name.starts_with(GENERATED_TEST) && name != SPAWNING
+            let is_generated_test = GENERATED_TESTS.iter().any(|test| name.starts_with(test));
+            name.starts_with(pure) && !is_generated_test && name != SPAWNING
         };
         for (name, text) in sources.iter().filter(|(name, _)| is_pure(name)) {
             for (line, content) in before_tests(text) {

@@ -123,7 +123,8 @@ fn mapping(maps_both: bool, works: bool) -> App {
         assert!(works, "a bad release");
         *total += number;
     });
-    total.to(&Topic::json("out"));
+    // Without a sorter, a record that panics is dropped for the count too, and may be replayed.
+    total.in_arrival_order().to(&Topic::json("out"));
     let counted = if maps_both { tens } else { ones };
     counted.count();
     app.unreadable(OnUnreadable::Stop)
@@ -181,7 +182,7 @@ async fn a_dead_record_waits_while_its_moved_topic_does_not_lead_to_a_step_that_
             assert!(works, "a bad release");
             *count += 1;
         });
-        checked.to(&Topic::json("out"));
+        checked.in_arrival_order().to(&Topic::json("out"));
         app
     };
     let cluster = Cluster::new(1).await;
