@@ -37,6 +37,10 @@ mod zstd_c;
 #[cfg(any(test, not(feature = "libzstd")))]
 mod zstd_rust;
 
+// A feature cannot remove a dependency, and cargo would warn that this one is unused.
+#[cfg(feature = "libzstd")]
+use ruzstd as _;
+
 pub use compression::{Compression, Compressor, UnknownCompression};
 pub use control::abort_marker;
 pub use encode::{BatchBuilder, MAX_OFFSETS_WITH_GAPS};
