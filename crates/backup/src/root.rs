@@ -213,7 +213,8 @@ pub(crate) fn write_part(
     path: String,
     bytes: Bytes,
 ) -> Result<wire::PointPart, Error> {
-    let (size, crc) = (bytes.len() as u64, crc32c(&bytes));
+    let size = bytes.len() as u64;
+    let crc = crc32c(&bytes);
     objects.put(&path, bytes)?;
     Ok(wire::PointPart {
         path,

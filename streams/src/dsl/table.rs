@@ -250,7 +250,7 @@ impl<K: Key, V: Value + Stored> Table<K, V> {
     /// It must come before [`Table::versioned`], not after it.
     ///
     /// Directly after a stream's `count`, `aggregate`, `reduce` or `fold` it deletes their state,
-    /// for all operators that use the table. So a key begins anew after that long without an event.
+    /// for all operators that use the table. So a key restarts after that long without an event.
     /// An older event that comes afterwards does not undo that; see [`Stream::sort_by_time`].
     pub fn expire_after(&self, time_to_live: Duration) -> Self {
         let mut graph = self.updates.graph.lock();

@@ -43,7 +43,7 @@ pub(super) struct UnreadTable {
     events: Starts,
 }
 
-enum Verdict {
+enum Comparison {
     /// One of the two sides has no record yet.
     Open,
     RowsComeFirst,
@@ -126,10 +126,10 @@ pub(super) async fn check(
 ) -> Result<Vec<UnreadTable>> {
     let mut open = Vec::new();
     for table in tables {
-        match table.judge(instance, plan).await? {
-            Verdict::Open => open.push(table),
-            Verdict::RowsComeFirst => {}
-            Verdict::EventsComeFirst(message) => return Err(Error::Invalid(message)),
+        match table.compare(instance, plan).await? {
+            Comparison::Open => open.push(table),
+            Comparison::RowsComeFirst => {}
+            Comparison::EventsComeFirst(message) => return Err(Error::Invalid(message)),
         }
     }
     Ok(open)
@@ -144,10 +144,10 @@ pub(super) async fn watch(session: &Session) -> Infallible {
         tokio::time::sleep(pause).await;
         pause = LONGEST_PAUSE.min(2 * pause);
         for table in std::mem::take(&mut open) {
-            match table.judge_if_written(instance, session.plan()).await {
-                Ok(Verdict::Open) => open.push(table),
-                Ok(Verdict::RowsComeFirst) => {}
-                Ok(Verdict::EventsComeFirst(message)) => report(session, table, message),
+            match table.compare_if_written(instance, session.plan()).await {
+                Ok(Comparison::Open) => open.push(table),
+                Ok(Comparison::RowsComeFirst) => {}
+                Ok(Comparison::EventsComeFirst(message)) => report(session, table, message),
                 Err(error) => {
                     tracing::debug!(%error, "cannot read the first records of a lookup");
                     open.push(table);
@@ -170,25 +170,25 @@ fn report(session: &Session, table: &UnreadTable, message: String) {
 
 impl UnreadTable {
     /// Costs one request for each topic as long as one side is empty.
-    async fn judge_if_written(&self, instance: &Instance, plan: &Plan) -> Result<Verdict> {
+    async fn compare_if_written(&self, instance: &Instance, plan: &Plan) -> Result<Comparison> {
         if is_written(instance, &self.rows).await? && is_written(instance, &self.events).await? {
-            return self.judge(instance, plan).await;
+            return self.compare(instance, plan).await;
         }
-        Ok(Verdict::Open)
+        Ok(Comparison::Open)
     }
 
-    async fn judge(&self, instance: &Instance, plan: &Plan) -> Result<Verdict> {
+    async fn compare(&self, instance: &Instance, plan: &Plan) -> Result<Comparison> {
         let Some(first_row) = first_time(instance, plan, &self.rows).await? else {
-            return Ok(Verdict::Open);
+            return Ok(Comparison::Open);
         };
         let Some(first_event) = first_time(instance, plan, &self.events).await? else {
-            return Ok(Verdict::Open);
+            return Ok(Comparison::Open);
         };
         if first_event >= first_row - TOLERANCE {
-            return Ok(Verdict::RowsComeFirst);
+            return Ok(Comparison::RowsComeFirst);
         }
         let Self { operator, name, .. } = self;
-        Ok(Verdict::EventsComeFirst(format!(
+        Ok(Comparison::EventsComeFirst(format!(
             "the events of the lookup `{operator}` begin at {first_event}, and the rows of {name} \
              only at {first_row}, so the events in between find no row. If the rows apply to older \
              events too, give {name} `Topic::load_first`. If the table really had no rows then, \

@@ -1,4 +1,4 @@
-//! Aggregates, computed anew from the list of all their values.
+//! Aggregates, recomputed from the list of all their values.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
