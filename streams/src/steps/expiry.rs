@@ -45,16 +45,16 @@ impl<K: Key, V> Expire<K, V> {
     fn on_change(&mut self, pass: &Pass<'_>, mut change: Event<K, Option<V>>) -> Result<()> {
         let last = self.last(pass, &change.key)?;
         let keys = pass.order_keys();
+        // The timer waits for events that are out of order, and has not fired yet. This holds for
+        // a delete too: operators that go by time must see when the row has expired.
+        if let Some(last) = last.filter(|last| self.expiry.has_expired(*last, change.time)) {
+            let time = last + self.expiry.time_to_live;
+            let delete = change.sibling(None, keys.nth(&change.order, 0));
+            self.out.push(Event { time, ..delete });
+        }
         if change.value.is_some() {
-            match last {
-                None => self.expiry.watch(change.key.clone(), change.time),
-                // The timer waits for events that are out of order, and has not fired yet.
-                Some(last) if self.expiry.has_expired(last, change.time) => {
-                    let time = last + self.expiry.time_to_live;
-                    let delete = change.sibling(None, keys.nth(&change.order, 0));
-                    self.out.push(Event { time, ..delete });
-                }
-                Some(_) => {}
+            if last.is_none() {
+                self.expiry.watch(change.key.clone(), change.time);
             }
             let newest = last.map_or(change.time, |last| last.max(change.time));
             self.times

@@ -71,7 +71,7 @@ pub(super) fn process(context: &Context, events: &[Event], repeats_timers: bool)
     results
 }
 
-/// Deletes a row `span_ms` after its newest change: by a timer, or before a row that is at least
+/// Deletes a row `span_ms` after its newest change: by a timer, or before a change that is at least
 /// that much newer.
 pub(super) fn expire(context: &Context, changes: &[Change], span_ms: i64) -> Vec<Change> {
     let mut deadlines = BTreeMap::<u32, i64>::new();
@@ -82,8 +82,7 @@ pub(super) fn expire(context: &Context, changes: &[Change], span_ms: i64) -> Vec
             timers.cancel(event.key, due_ms);
         }
         let expired = deadline.take_if(|due_ms| *due_ms <= event.time_ms);
-        let is_delete = event.value == Some(None);
-        if let Some(due_ms) = expired.filter(|_| !is_delete) {
+        if let Some(due_ms) = expired {
             results.push(event.with(None).at_time(due_ms));
         }
         let Some(row) = event.value else {
