@@ -185,7 +185,10 @@ where
         };
         for _ in 0..MESSAGES_PER_VERSION {
             check_request::<R, Q>(&header, chance);
-            check_response::<R, S>(&header, chance);
+            // An ApiVersions request that the broker does not serve is answered in version 0.
+            if R::API != ApiKey::ApiVersions || header.is_supported() {
+                check_response::<R, S>(&header, chance);
+            }
         }
     }
     unknown
