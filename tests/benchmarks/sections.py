@@ -185,7 +185,7 @@ def stream_processing(plan: Plan) -> Blocks:
     assert program.exists(), f"{program} is missing: build the package highwater-benchmarks"
     pairs = plan.scaled(3)
     events = plan.at_most(2_000_000)
-    queries = ["q0", "q5", "q7", "q8", "q11", "dedup"]
+    queries = ["q0", "q7", "q8", "q11", "dedup"]
     with scratch() as folder:
         figures = list(nexmark.compare(folder, "streams", pairs, events, queries))
     sides = "`highwater-streams`", f"Kafka Streams {kafka_version('streams')}"

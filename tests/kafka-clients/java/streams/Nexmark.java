@@ -149,7 +149,7 @@ public final class Nexmark {
     private KStream<String, Long> bidsPerSession() {
         return read("bids", Interest.class)
                 .map((key, interest) -> KeyValue.pair(Long.toString(interest.bidder()), 1L))
-                .groupByKey()
+                .groupByKey(Grouped.with(TEXT, Serdes.Long()))
                 .windowedBy(SessionWindows.ofInactivityGapAndGrace(SPAN, Duration.ofSeconds(1)))
                 .count()
                 .suppress(Suppressed.untilWindowCloses(Suppressed.BufferConfig.unbounded()))
