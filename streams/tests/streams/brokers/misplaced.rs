@@ -1,5 +1,6 @@
 //! Inputs whose keys are not in the partitions that murmur2 gives for them.
 
+use crc_fast::{CrcAlgorithm, checksum};
 use highwater_client::{Record, partition_of_key};
 use highwater_streams::{App, Time, Topic, at};
 use highwater_streams_plan::{PLAN_KEY, Plan};
@@ -58,6 +59,41 @@ async fn a_join_is_right_if_another_partitioner_has_placed_either_side() {
         assert_eq!(cluster.shown("out").await, "a=a b=b c=c d=d e=e f=f");
         assert_eq!(repartitioned(&cluster).await, [misplaced]);
     }
+}
+
+/// Where librdkafka's default partitioner, `consistent_random`, puts a key that is not empty.
+fn librdkafka_partition(key: &str, partitions: u32) -> u32 {
+    let crc32 = checksum(CrcAlgorithm::Crc32IsoHdlc, key.as_bytes());
+    u32::try_from(crc32).unwrap() % partitions
+}
+
+#[tokio::test]
+async fn joins_and_counts_are_right_for_events_from_librdkafka() {
+    // The partitions that kcat gives these keys with its defaults.
+    assert_eq!(
+        KEYS.map(|key| librdkafka_partition(key, 8)),
+        [3, 1, 7, 4, 2, 0]
+    );
+
+    let cluster = Cluster::new(8).await;
+    cluster.create("rows", 8).await;
+    for key in KEYS {
+        cluster.send_to("rows", key, key, at("10:00")).await;
+        let event = Record::to("in").key(key).value(key);
+        let event = event.partition(librdkafka_partition(key, 8));
+        let event = event.timestamp_ms(at("10:00").as_millis());
+        cluster.producer.send(event).await.unwrap().await.unwrap();
+        // A second producer uses murmur2, so the key's events are in two partitions.
+        cluster.send_to("in", key, key, at("10:00")).await;
+    }
+    let app = app();
+    let rows = app.table(&text("rows"));
+    let events = app.stream(&text("in"));
+    let found = events.with_table(&rows, |_, row| row.cloned());
+    found.count().to(&Topic::json("out"));
+    cluster.run(app).await;
+    assert_eq!(cluster.shown("out").await, "a=2 b=2 c=2 d=2 e=2 f=2");
+    assert_eq!(repartitioned(&cluster).await, ["in"]);
 }
 
 #[tokio::test]
