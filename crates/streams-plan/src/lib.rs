@@ -3,7 +3,7 @@
 //! Tools use this crate to inspect an app without building the stream processor. An app's consumer
 //! group has the app's name. Its plan topic is compacted, has one partition and holds JSON: a
 //! [`Plan`] under [`PLAN_KEY`], a [`TaskReport`] under each [`task_key`], offsets under each
-//! [`first_read_key`], and a text under [`HALT_KEY`].
+//! [`first_read_key`], a text under [`HALT_KEY`], and the records of a [`takeover`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,6 +20,7 @@ pub mod pattern;
 pub mod progress;
 mod reread;
 pub mod state_log;
+pub mod takeover;
 mod version;
 mod way;
 
@@ -168,7 +169,15 @@ pub struct Plan {
     /// The topics that each copy holds whole, as a table. Empty in a plan of 0.1.1.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub everywhere: BTreeSet<String>,
-    /// The upgrades that have added steps which need old records, oldest first.
+    /// A hash of the program that has stored the plan. It tells an instance whether another
+    /// topology is that of a later program, or of its own on other topics.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub program: String,
+    /// The operators whose backfill has begun and not ended, each with whether it takes the old
+    /// events. A changelog may have a part of their state.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub incomplete: BTreeMap<String, bool>,
+    /// Only plans that were stored without a [`Plan::program`] have any, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fills: Vec<Fill>,
     /// The inputs that only earlier programs have read, without moved topics. The group still has
@@ -192,7 +201,8 @@ pub struct Plan {
     pub rereads: Vec<RereadRange>,
 }
 
-/// An upgrade after which tasks read old records once more, for the new steps alone.
+/// A backfill that the tasks of release 0.1 make by themselves. Later releases begin an unfinished
+/// one again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fill {
     /// Higher than that of each earlier upgrade. A task commits it when it has read the records.
@@ -263,7 +273,7 @@ pub struct Stage {
     pub name: String,
     /// The number of its tasks. Task `n` reads partition `n` of each input.
     pub tasks: u32,
-    /// Rises whenever the stage's inputs or stored formats change.
+    /// Rises whenever the topology changes.
     pub format: u64,
     /// What it reads.
     pub inputs: Vec<Input>,

@@ -9,7 +9,7 @@
 
 use std::borrow::Cow;
 
-use crate::{Plan, StepState};
+use crate::{Plan, StepState, held};
 
 /// The task's watermark in milliseconds since 1970, as text. A task begins with it if none of its
 /// inputs has one, as after an upgrade that has put a moved topic before its steps.
@@ -71,6 +71,18 @@ pub fn entry<'a>(plan: &'a Plan, key: &[u8]) -> Option<(&'a StepState, Option<Ve
     Some((state, second_of_pair(key?)))
 }
 
+/// The operator whose state or sorter a record belongs to. `None` for a record of the task itself.
+pub fn operator(key: &[u8]) -> Option<&str> {
+    match held::Entry::parse(split_part(key).0) {
+        Some(held::Entry::Block { operator, .. } | held::Entry::Released { operator }) => {
+            Some(operator)
+        }
+        None => str::from_utf8(split_step(key)?.0)
+            .ok()
+            .filter(|name| !name.is_empty()),
+    }
+}
+
 fn split_step(key: &[u8]) -> Option<(&[u8], &[u8])> {
     split(split_part(key).0, b'/')
 }
@@ -96,6 +108,16 @@ fn second_of_pair(pair: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_operator_has_its_entries_and_those_of_its_sorter() {
+        for key in ["a/0/b", "a/1", "/part/1/a/0/b", "/held/a/7", "/released/a"] {
+            assert_eq!(operator(key.as_bytes()), Some("a"), "{key}");
+        }
+        for key in ["/holds", "/marks/a", "/watermark"] {
+            assert_eq!(operator(key.as_bytes()), None, "{key}");
+        }
+    }
 
     #[test]
     fn each_form_of_key_has_its_owner() {

@@ -14,10 +14,11 @@ use super::assignment::Assignment;
 use super::partition_of;
 use super::session::{End, Session, next_change};
 use crate::error::{Error, Result};
+use crate::task;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait for all tasks, beyond the session timeout of a copy that may have died.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Follows the group until this copy has all tasks, unless the session ends first.
 pub(super) async fn await_all_tasks(
@@ -27,8 +28,11 @@ pub(super) async fn await_all_tasks(
 ) -> Result<Option<End>> {
     let patience = session.instance.settings.session_timeout + PATIENCE;
     while !assignment.has_all_tasks() {
-        let change = tokio::time::timeout(patience, next_change(member, assignment)).await;
-        if let Some(end) = change.map_err(|_| not_alone())?? {
+        let Ok(change) = tokio::time::timeout(patience, next_change(member, assignment)).await
+        else {
+            return end_in_company(session).map(Some);
+        };
+        if let Some(end) = change? {
             return Ok(Some(end));
         }
     }
@@ -49,6 +53,9 @@ pub(super) async fn run(
         while !set_ends(session, &mut bounded).await? {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        if let Some(backfill) = &session.deployment.backfill {
+            backfill.copy_state(session).await?;
+        }
         Ok(End::Stopped)
     };
     let disturbed = async {
@@ -57,7 +64,7 @@ pub(super) async fn run(
                 return Ok(end);
             }
         }
-        Err(not_alone())
+        end_in_company(session)
     };
     tokio::select! {
         end = finishing => end,
@@ -65,7 +72,15 @@ pub(super) async fn run(
     }
 }
 
-fn not_alone() -> Error {
+/// Another instance has tasks. One that joins during a backfill leaves again by itself.
+fn end_in_company(session: &Session) -> Result<End> {
+    match session.deployment.backfill {
+        Some(_) => Ok(End::Outdated),
+        None => Err(not_alone()),
+    }
+}
+
+pub(super) fn not_alone() -> Error {
     let problem = "`catch_up` and `run_to_end` need all tasks, and another instance has some. Stop \
                    that instance first";
     Error::Invalid(problem.into())
@@ -95,7 +110,7 @@ async fn set_ends(session: &Session, bounded: &mut BTreeSet<TopicPartition>) -> 
                 Some(end) => end,
                 None => {
                     let admin = instance.client.admin();
-                    admin.high_watermark(&topic, task.partition).await?.0
+                    task::End::of_log(admin.high_watermark(&topic, task.partition).await?.0)
                 }
             };
             ends.push((partition, end));

@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater_client::{
-    Error as ClientError, Offset, OffsetCommit, Producer, Transaction, TransactionalProducer,
-};
+use highwater_client::{Offset, OffsetCommit, Producer, Transaction, TransactionalProducer};
 use highwater_streams_plan::topics;
 
-use super::deployment::create_chosen;
 use super::session::Session;
+use super::written_topics::create_chosen;
 use super::{Delivery, partition_of, set_aside};
 use crate::error::Result;
 use crate::state::Landmark;
@@ -43,8 +41,7 @@ impl Committer {
             Delivery::ExactlyOnce => None,
             Delivery::AtLeastOnce => Some(instance.producer().override_owner().build()?),
         };
-        // A lane belongs to the id under which it was made, so that fences all its transactions.
-        require_same_member(session)?;
+        session.require_same_member()?;
         Ok(Self {
             session: Arc::clone(session),
             lane,
@@ -89,7 +86,10 @@ impl Committer {
         let instance = &self.session.instance;
         let mut transaction = self.lane.transaction().await?;
         let sent = send(Target::Transaction(&transaction), batches).await?;
-        transaction.commit_offsets(&instance.settings.name, offsets);
+        match &self.session.deployment.backfill {
+            Some(backfill) => backfill.offsets.send(&transaction, offsets).await?,
+            None => transaction.commit_offsets(&instance.settings.name, offsets),
+        }
         transaction.commit().await?;
         let state_offsets = acknowledged(sent).await?;
         let totals = &mut instance.board().totals;
@@ -115,15 +115,6 @@ impl Committer {
             return session.give_up_plan().await;
         }
         Ok(())
-    }
-}
-
-fn require_same_member(session: &Session) -> Result<()> {
-    let is_same = session.member.member_id() == session.member_id;
-    if is_same {
-        Ok(())
-    } else {
-        Err(ClientError::Fenced(Arc::new(ClientError::Closed)).into())
     }
 }
 

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use self::folder::{Folder, unusable};
 use self::idle::{MAX_KEPT_KEYSPACES, free};
 use self::opening::{file_limit, open_database};
-use super::deployment::DELETE_RETENTION;
+use super::written_topics::DELETE_RETENTION;
 use super::{Backend, wall_clock};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};

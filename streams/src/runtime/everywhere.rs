@@ -164,7 +164,9 @@ mod tests {
                 client.admin().ensure_topic(topic).await.unwrap();
             }
             send(&client, Record::to("rows").key(key).value("row")).await;
-            let deployment = Deployment::new(&instance, None).await.unwrap();
+            let deployment = crate::runtime::deploying::deploy_for_test(&instance)
+                .await
+                .unwrap();
             let loading = EverywhereReader::load(&instance, &deployment);
             in_time(loading).await.unwrap();
         };

@@ -28,7 +28,7 @@ pub(super) type FirstReads = BTreeMap<String, Vec<u64>>;
 pub(super) async fn note_first_reads(
     instance: &Instance,
     plan: &Plan,
-    stored: Reading<'_>,
+    stored: Reading,
     commits: &GroupCommits,
 ) -> Result<FirstReads> {
     let (read, mut all) = (committed_by_tasks(commits), FirstReads::new());
@@ -223,7 +223,9 @@ mod tests {
             program(&app, &Topic::text("rows"));
             let (settings, graph) = (Settings::new("app"), app.take_graph());
             let instance = Instance::new(&client, settings, graph, Until::Stopped);
-            let deployment = Deployment::new(&instance, None).await.unwrap();
+            let deployment = crate::runtime::deploying::deploy_for_test(&instance)
+                .await
+                .unwrap();
             Self {
                 _broker: broker,
                 instance,
@@ -232,7 +234,9 @@ mod tests {
         }
 
         async fn restart(&mut self) {
-            self.deployment = Deployment::new(&self.instance, None).await.unwrap();
+            self.deployment = crate::runtime::deploying::deploy_for_test(&self.instance)
+                .await
+                .unwrap();
         }
 
         async fn watch(&self) -> DeleteWatch<'_> {
@@ -297,7 +301,10 @@ mod tests {
             rig.write_and_delete().await;
             rig.commit(3).await;
             assert_fails(watch.check().await, HALTED);
-            assert_fails(Deployment::new(&rig.instance, None).await, HALTED);
+            assert_fails(
+                crate::runtime::deploying::deploy_for_test(&rig.instance).await,
+                HALTED,
+            );
         }
     }
 

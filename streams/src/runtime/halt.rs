@@ -8,7 +8,7 @@ use super::{Instance, leftovers};
 use crate::error::{Error, Result};
 
 /// Fails if the plan topic says that the app must not run.
-pub(super) fn check(instance: &Instance, stored: &Reading<'_>) -> Result<()> {
+pub(super) fn check(instance: &Instance, stored: &Reading) -> Result<()> {
     match stored.value(HALT_KEY)? {
         Some(cause) => Err(error(instance, cause)),
         None => Ok(()),

@@ -1,12 +1,12 @@
 //! What a session does besides processing: it reports its tasks, trims moved topics, and watches
-//! for changed topics and plans. A failure here is a warning, and the next round tries again.
+//! for changed topics. A failure here is a warning, and the next round tries again.
 
 use std::time::{Duration, Instant};
 
 use highwater_client::{Offset, ProblemKind, TaskId};
 use highwater_streams_plan::TaskReport;
 
-use super::plan_topic::{PlanWriter, Reading};
+use super::plan_topic::PlanWriter;
 use super::session::{End, Session};
 use crate::error::{Error, Result};
 use crate::{Time, task};
@@ -51,7 +51,6 @@ impl<'a> Housekeeping<'a> {
             ..
         } = self.session;
         let mut last_round = Instant::now();
-        let mut stored = Reading::new(instance);
         loop {
             tokio::time::sleep(TICK).await;
             self.check_instance_id()?;
@@ -61,10 +60,6 @@ impl<'a> Housekeeping<'a> {
                 continue;
             }
             last_round = if is_due { Instant::now() } else { last_round };
-            // If the plan topic cannot be read, the next round tries again.
-            if is_due && stored.read_on().await.is_ok() && stored.outdates(&deployment.stored)? {
-                return Ok(End::Outdated);
-            }
             match deployment.is_current(instance).await {
                 Ok(true) if is_due => self.round().await,
                 Ok(true) => {}
@@ -77,7 +72,10 @@ impl<'a> Housekeeping<'a> {
     pub(super) async fn round(&mut self) {
         let instance = &self.session.instance;
         self.published = instance.board().reports().collect();
-        if let Err(error) = self.writer.write_tasks(&self.published).await {
+        // The stored plan does not have the tasks of a backfill.
+        if self.session.deployment.backfill.is_none()
+            && let Err(error) = self.writer.write_tasks(&self.published).await
+        {
             instance.warn(
                 "status",
                 format_args!("cannot publish the status of tasks: {error}"),
@@ -175,7 +173,7 @@ mod tests {
     use highwater_kit::in_time;
 
     use super::*;
-    use crate::runtime::deployment::Deployment;
+    use crate::runtime::deploying::deploy_for_test;
     use crate::runtime::stores::Stores;
     use crate::runtime::{Backend, Instance, Settings, Until, session};
     use crate::{App, Topic};
@@ -201,7 +199,7 @@ mod tests {
             ..Settings::new("app")
         };
         let instance = Instance::new(&client, settings, app.take_graph(), Until::Stopped);
-        let deployment = Arc::new(Deployment::new(&instance, None).await.unwrap());
+        let deployment = Arc::new(deploy_for_test(&instance).await.unwrap());
         let stores = Stores::open(&instance).await.unwrap();
         let mut store = stores
             .store(deployment.topics["app-count-state"].0, 1)

@@ -99,6 +99,9 @@ fn obstacle(instance: &Instance) -> Option<String> {
         return Some("it waits for the brokers".to_owned());
     }
     let board = instance.board();
+    if board.takeover.is_some() {
+        return board.absence.clone();
+    }
     let mut tasks = board.tasks.values();
     let is_restoring = tasks.any(|task| task.status.restore_records_left.is_some());
     let long_call = board.long_calls.values().next().cloned();

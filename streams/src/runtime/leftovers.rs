@@ -1,7 +1,5 @@
 //! Checks what earlier runs left on the brokers, so that a start loses and repeats nothing.
 
-use std::sync::Arc;
-
 use highwater_client::{
     BatchEvent, GroupCommits, MemberDescription, Reason, StartOffset, partition_of_key,
 };
@@ -11,29 +9,19 @@ use highwater_streams_plan::{self as stored, state_log};
 use super::Instance;
 use super::deployment::Catalog;
 use crate::error::{Error, Result};
-use crate::steps::moved;
-use crate::task::{Progress, read_records};
-use crate::topology::{FillRole, Place, Plan, Routes};
+use crate::task::read_records;
 
 const SAMPLED_KEYS: usize = 1000;
 
 /// `commits` may be a moment old. Where a copy has gone on since, that errs towards a refusal.
 pub(super) async fn check(
     instance: &Instance,
-    plan: &Plan,
     [old, new]: [&stored::Plan; 2],
     existing: &Catalog,
     commits: &GroupCommits,
 ) -> Result<()> {
-    let routes = Routes::new(old).zip(Routes::new(new));
-    if old.fills.last().map_or(0, |fill| fill.epoch) < plan.epoch {
-        check_fill(instance, plan, existing, commits).await?;
-    }
     check_rollback(instance, old, new).await?;
     check_tables(instance, old, new, commits).await?;
-    if let Some(routes) = &routes {
-        check_open_fills(old, routes, commits)?;
-    }
     for stage in &old.stages {
         let Some(log) = &stage.state_topic else {
             continue;
@@ -52,16 +40,7 @@ pub(super) async fn check(
             ));
         }
     }
-    check_placement(instance, [old, new], existing).await?;
-    check_moved_topics(
-        instance,
-        plan,
-        [old, new],
-        routes.as_ref(),
-        existing,
-        commits,
-    )
-    .await
+    check_placement(instance, [old, new], existing).await
 }
 
 /// An instance of the earlier program that restarts during an upgrade must not take the tasks back,
@@ -75,65 +54,10 @@ async fn check_rollback(instance: &Instance, old: &stored::Plan, new: &stored::P
     let changed: Vec<_> = current.symmetric_difference(&earlier).cloned().collect();
     Err(Error::Invalid(format!(
         "an upgrade has replaced this program by one with other stateful operators ({}), which \
-         would miss events if both ran. Start the later program instead. To roll back, stop all \
+         would miss events while this one runs. Start the later program instead. To roll back, stop all \
          instances first",
         changed.join(", ")
     )))
-}
-
-/// The events in a moved topic must go on as the program that wrote them has planned.
-async fn check_moved_topics<'a>(
-    instance: &Instance,
-    plan: &Plan,
-    [old, new]: [&'a stored::Plan; 2],
-    routes: Option<&(Routes<'a>, Routes<'a>)>,
-    existing: &Catalog,
-    commits: &GroupCommits,
-) -> Result<()> {
-    for input in old.stages.iter().flat_map(|stage| &stage.inputs) {
-        let (topic, Some(format)) = (&input.topic, input.moved_format) else {
-            continue;
-        };
-        let is_dropped = !plan.can_read(topic, format);
-        let change = if is_dropped {
-            "no longer reads it or expects another type".to_owned()
-        } else if let Some(change) = routes.and_then(|(old, new)| old.change_behind(new, topic)) {
-            change
-        } else if let Some(step) = plan.new_sorter(topic, old) {
-            format!("gives step `{step}` behind it `in_time_order`")
-        } else {
-            continue;
-        };
-        let is_needed = !is_dropped || Routes::leads_to_kept(old, new, topic);
-        if is_needed && has_reader(instance, topic).await? {
-            return Err(Error::Incompatible(format!(
-                "a running copy moves events through {topic}, and this program {change}. Pause \
-                 the input, and stop all copies once they show no lag"
-            )));
-        }
-        if !existing.contains_key(topic) {
-            continue;
-        }
-        let admin = instance.client.admin();
-        for partition in 0..input.partitions {
-            admin.await_transactions(topic, partition).await?;
-        }
-        if has_unread(instance, commits, topic, input.partitions, moved::is_event).await? {
-            return Err(Error::Incompatible(format!(
-                "{topic} has unprocessed events, and this program {change}. Pause the input, and \
-                 let the program that ran last process them; or convert another type with \
-                 `state_from`; or go back to a savepoint with `highwater app restore`"
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Whether a member of the group subscribes to a moved topic. It writes that topic too, until it
-/// learns of a new plan.
-async fn has_reader(instance: &Instance, topic: &str) -> Result<bool> {
-    let members = members(instance).await?;
-    Ok(members.iter().any(|it| it.topics.contains(topic)))
 }
 
 pub(super) async fn members(instance: &Instance) -> Result<Vec<MemberDescription>> {
@@ -143,78 +67,7 @@ pub(super) async fn members(instance: &Instance) -> Result<Vec<MemberDescription
     }
 }
 
-/// A task knows from the metadata of its offsets that it has yet to fill a new step. One without
-/// any would leave the step without its old records.
-async fn check_fill(
-    instance: &Instance,
-    plan: &Plan,
-    existing: &Catalog,
-    commits: &GroupCommits,
-) -> Result<()> {
-    let offsets = &commits.offsets;
-    for task in plan.tasks() {
-        let stage = &plan.stages[task.stage];
-        let roles = stage
-            .steps
-            .iter()
-            .filter_map(|it| it.fills.get(&plan.epoch));
-        let roles = Vec::from_iter(roles);
-        let commit = |topic: &Arc<str>| offsets.iter().find(|(at, _)| at.is(topic, task.partition));
-        let own = Vec::from_iter(stage.topics_of(task.partition).filter_map(commit));
-        let is_set = (own.iter()).any(|(_, at)| Progress::parse(0, &at.metadata).is_none());
-        let log = plan.state_topic(task.stage).filter(|log| {
-            own.is_empty() && roles.contains(&&FillRole::GiveRows) && existing.contains_key(&**log)
-        });
-        let has_rows = match log {
-            Some(log) => has_unread(instance, commits, &log, stage.tasks, |_| true).await?,
-            None => false,
-        };
-        if has_rows || (is_set && !roles.is_empty()) {
-            return Err(Error::Incompatible(format!(
-                "a new step needs old records of stage `{}`, whose inputs are new or whose offsets \
-                 a command has set. Run the program without the new step first",
-                stage.name
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// The old records for a new step must go the way that its upgrade has planned. Only the offsets of
-/// the topics on that way say what is left, and no further step or output may get it.
-fn check_open_fills<'a>(
-    old: &'a stored::Plan,
-    (planned, next): &(Routes<'a>, Routes<'a>),
-    commits: &GroupCommits,
-) -> Result<()> {
-    for fill in &old.fills {
-        for step in &fill.steps {
-            if next.before(step).is_empty() || !planned.differ_around(next, step) {
-                continue;
-            }
-            // An input that joins the way takes part in the fill, until its task has committed.
-            let mut way = next.before(step);
-            way.retain(|it| matches!(it, Place::Topic(topic) if old.input(topic).is_some()));
-            way.extend(planned.before(step));
-            let is_open = commits.offsets.iter().any(|(at, commit)| {
-                let joined_after = old.input(&at.topic).and_then(|input| input.joined_after);
-                let done = stored::progress::filled_epoch(&commit.metadata);
-                way.contains(&Place::Topic(&at.topic))
-                    && done.is_some_and(|done| done.max(joined_after.unwrap_or(0)) < fill.epoch)
-            });
-            if is_open {
-                return Err(Error::Incompatible(format!(
-                    "the topics or the steps with state around `{step}` change while a new step \
-                     still needs its old rows or events. Let the program that ran last read them, \
-                     or run the program without `{step}` and then add it under another name"
-                )));
-            }
-        }
-    }
-    Ok(())
-}
-
-/// A reset sets only the inputs to their start that have been tables, and no fill follows it.
+/// A reset sets only the inputs to their start that have been tables, and no backfill follows it.
 async fn check_tables(
     instance: &Instance,
     old: &stored::Plan,
@@ -351,7 +204,7 @@ pub(super) async fn fetch_commits(instance: &Instance) -> Result<GroupCommits> {
 }
 
 /// Whether a record that `counts` lies behind the group's offsets.
-async fn has_unread(
+pub(super) async fn has_unread(
     instance: &Instance,
     commits: &GroupCommits,
     topic: &str,

@@ -12,7 +12,7 @@ use futures::TryStreamExt;
 use highwater_client::{GroupCommits, partition_of_key};
 use highwater_streams_plan as stored;
 
-use super::deployment::{Catalog, Deployment};
+use super::deployment::Catalog;
 use super::{Instance, first_records};
 use crate::error::{Error, Result};
 use crate::topology::Plan;
@@ -43,11 +43,11 @@ impl Finding {
 /// Notes a key that a task has met, for the next plan. Fails if no other plan would help.
 pub(super) fn note(
     instance: &Instance,
-    deployment: &Deployment,
+    plan: &stored::Plan,
     topic: &str,
     finding: Finding,
 ) -> Result<()> {
-    if deployment.stored.repartitioned.contains(topic) {
+    if plan.repartitioned.contains(topic) {
         return Err(Error::Misplaced {
             topic: topic.to_owned(),
             partition: finding.partition,

@@ -6,21 +6,27 @@
 //! next session continues from the committed offsets. So there is one way to recover.
 
 mod assignment;
+mod backfill;
 mod bounded;
 mod commit;
+mod deploying;
 mod deployment;
 mod disk;
+mod draft;
 mod everywhere;
 mod expired_deletes;
 mod first_records;
 mod halt;
 mod housekeeping;
 mod http;
+mod in_flight;
+mod lease;
 mod leftovers;
 mod metrics;
 mod misplaced;
 mod old_instances;
 mod plan_topic;
+mod plan_watch;
 mod published;
 mod reader;
 mod rereads;
@@ -30,10 +36,11 @@ mod set_aside;
 mod settings;
 mod status;
 mod stores;
-mod superseded;
+mod takeover;
 mod topic_times;
 mod watchdog;
 mod worker;
+mod written_topics;
 mod young_tables;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -59,8 +66,8 @@ use crate::topology::Graph;
 /// One running copy of an app.
 struct Instance {
     client: Client,
-    settings: Settings,
-    graph: Graph,
+    settings: Arc<Settings>,
+    graph: Arc<Graph>,
     until: Until,
     started: Instant,
     /// Asks the copy to commit and leave.
@@ -72,11 +79,24 @@ impl Instance {
     fn new(client: &Client, settings: Settings, graph: Graph, until: Until) -> Arc<Self> {
         Arc::new(Self {
             client: client.clone(),
-            settings,
-            graph,
+            settings: Arc::new(settings),
+            graph: Arc::new(graph),
             until,
             started: Instant::now(),
             stop: CancellationToken::new(),
+            board: Mutex::default(),
+        })
+    }
+
+    /// The instance that runs a backfill for this one. It has its own figures.
+    fn for_backfill(&self) -> Arc<Self> {
+        Arc::new(Self {
+            client: self.client.clone(),
+            settings: Arc::clone(&self.settings),
+            graph: Arc::clone(&self.graph),
+            until: Until::CaughtUp,
+            started: self.started,
+            stop: self.stop.clone(),
             board: Mutex::default(),
         })
     }

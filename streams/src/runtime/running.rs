@@ -13,7 +13,7 @@ use super::http::Server;
 use super::misplaced::{self, Finding};
 use super::session::{self, End};
 use super::stores::Stores;
-use super::{Instance, Settings, Status, Summary, joined};
+use super::{Instance, Settings, Status, Summary, deploying, joined, lease};
 use crate::error::{Error, Result};
 use crate::topology::{Graph, Plan};
 
@@ -112,20 +112,21 @@ pub(crate) fn start(
             None => None,
         };
         let stores = Stores::open(&instance).await?;
-        let deployment = match Deployment::try_new(&instance, None).await {
+        let deployment = match deploying::deploy_without_waiting(&instance, &stores).await {
             // The client had the id of a topic that has been created anew, and has dropped it.
             Err(Error::Client(error)) if error.reason() == Reason::UnknownTopicId => {
-                Deployment::try_new(&instance, None).await
+                deploying::deploy_without_waiting(&instance, &stores).await
             }
             deployed => deployed,
         };
         let sessions = run_sessions(Arc::clone(&instance), deployment?, stores.clone());
         Ok(Running {
-            instance,
+            instance: Arc::clone(&instance),
             http_address: server.as_ref().map(|server| server.address),
             task: Some(tokio::spawn(async move {
                 let _server = server;
                 let ended = sessions.await;
+                lease::withdraw(&instance).await;
                 stores.leave();
                 ended
             })),
@@ -133,7 +134,7 @@ pub(crate) fn start(
     })
 }
 
-/// `first` is `None` if the instance has to stand by before it can plan.
+/// `first` is `None` if the instance has to wait for other instances or to backfill.
 async fn run_sessions(
     instance: Arc<Instance>,
     first: Option<Deployment>,
@@ -142,7 +143,7 @@ async fn run_sessions(
     let mut deployment = match first {
         Some(deployment) => Arc::new(deployment),
         None => {
-            let deploying = redeploy(&instance, None, true);
+            let deploying = redeploy(&instance, &stores, None, true);
             match instance.stop.run_until_cancelled(deploying).await {
                 Some(deployed) => deployed?,
                 None => return Ok(()),
@@ -153,7 +154,10 @@ async fn run_sessions(
     loop {
         let ended = session::run(&instance, &deployment, &stores).await;
         instance.board().forget_tasks();
-        let is_outdated = matches!(ended, Ok(End::Outdated) | Err(Error::Misplaced { .. }));
+        let is_outdated = matches!(
+            ended,
+            Ok(End::Outdated | End::Takeover) | Err(Error::Misplaced { .. })
+        );
         match ended {
             Ok(End::Stopped) => {
                 if let Err(error) = stores.finish_sweeps(&instance.stop).await {
@@ -161,7 +165,7 @@ async fn run_sessions(
                 }
                 return Ok(());
             }
-            Ok(End::TopicsChanged | End::Outdated) => {}
+            Ok(End::TopicsChanged | End::Outdated | End::Takeover) => {}
             Ok(End::Removed) => warn_of_removal(&instance),
             Err(Error::Client(error)) if is_removal(&error) => warn_of_removal(&instance),
             Err(error @ Error::Store { is_damaged, .. }) if is_damaged && !has_rebuilt => {
@@ -181,11 +185,11 @@ async fn run_sessions(
                 offset,
             }) => {
                 let finding = Finding { partition, offset };
-                misplaced::note(&instance, &deployment, &topic, finding)?;
+                misplaced::note(&instance, &deployment.stored, &topic, finding)?;
             }
             Err(error) => tolerate(&instance, error)?,
         }
-        let next = redeploy(&instance, Some(&deployment), is_outdated);
+        let next = redeploy(&instance, &stores, Some(&deployment), is_outdated);
         match instance.stop.run_until_cancelled(next).await {
             Some(next) => deployment = next?,
             None => return Ok(()),
@@ -222,7 +226,8 @@ fn is_stale_checkpoint(error: &ClientError, plan: &Plan) -> bool {
 
 /// Waits for the brokers, and plans again if a topic has changed.
 async fn redeploy(
-    instance: &Instance,
+    instance: &Arc<Instance>,
+    stores: &Stores,
     last: Option<&Arc<Deployment>>,
     is_outdated: bool,
 ) -> Result<Arc<Deployment>> {
@@ -235,14 +240,11 @@ async fn redeploy(
             {
                 return Ok(Arc::clone(last));
             }
-            let next = Deployment::new(instance, last.map(|last| &last.stored)).await;
+            let next = deploying::deploy(instance, stores, last.map(|last| &last.stored)).await;
             next.map(Arc::new)
         };
         match next.await {
-            Ok(next) => {
-                instance.board().absence = None;
-                return Ok(next);
-            }
+            Ok(next) => return Ok(next),
             Err(error) => tolerate(instance, error)?,
         }
     }

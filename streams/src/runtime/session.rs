@@ -1,11 +1,12 @@
 //! One membership of the app's group, from joining to leaving.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use highwater_client::{GroupMember, MemberEvent, MemberHandle, Stage};
+use highwater_client::{Error as ClientError, GroupMember, MemberEvent, MemberHandle, Stage};
 use tokio_util::sync::CancellationToken;
 
 use super::assignment::Assignment;
@@ -13,12 +14,11 @@ use super::deployment::Deployment;
 use super::everywhere::EverywhereReader;
 use super::expired_deletes::DeleteWatch;
 use super::housekeeping::Housekeeping;
+use super::plan_watch::PlanWatch;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{
-    Instance, Until, bounded, halt, old_instances, superseded, topic_times, worker, young_tables,
-};
+use super::{Instance, Until, bounded, halt, old_instances, topic_times, worker, young_tables};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -31,6 +31,8 @@ pub(super) enum End {
     Stopped,
     Removed,
     TopicsChanged,
+    /// Another instance takes the app over.
+    Takeover,
     /// What is not committed was made for topics or a plan that have changed.
     Outdated,
 }
@@ -43,6 +45,8 @@ pub(super) struct Session {
     /// The client rejoins under a new id, for which this session must not act.
     pub(super) member_id: String,
     pub(super) workers: usize,
+    /// A takeover drains the repartition topics, so the tasks read no input topic.
+    pub(super) is_draining: AtomicBool,
     /// Asks the workers to commit and end.
     pub(super) finish: CancellationToken,
     /// Ends the workers at once.
@@ -63,6 +67,7 @@ impl Session {
             member: member.handle(),
             member_id: member.handle().member_id(),
             workers: instance.settings.workers.min(tasks),
+            is_draining: AtomicBool::new(false),
             finish: CancellationToken::new(),
             abort: CancellationToken::new(),
             outdated: CancellationToken::new(),
@@ -77,6 +82,15 @@ impl Session {
     pub(super) async fn give_up_plan<T>(&self) -> T {
         self.outdated.cancel();
         std::future::pending().await
+    }
+
+    /// A lane belongs to the member id under which it was made. So this check after making a lane
+    /// fences all its transactions.
+    pub(super) fn require_same_member(&self) -> Result<()> {
+        if self.member.member_id() != self.member_id {
+            return Err(ClientError::Fenced(Arc::new(ClientError::Closed)).into());
+        }
+        Ok(())
     }
 
     pub(super) fn topics_of(&self, task: TaskId) -> Vec<Arc<str>> {
@@ -136,7 +150,7 @@ pub(super) async fn run(
         never = young_tables::watch(&session) => match never {},
         never = topic_times::follow(&session) => match never {},
     };
-    if matches!(end, Ok(End::Stopped | End::TopicsChanged)) {
+    if matches!(end, Ok(End::Stopped | End::TopicsChanged | End::Takeover)) {
         session.finish.cancel();
         let finishing = session.outdated.run_until_cancelled(async {
             while workers.next().await.transpose()?.is_some() {}
@@ -185,7 +199,10 @@ pub(super) fn join(instance: &Instance, deployment: &Deployment) -> Result<Group
         .stages(stages)
         .standbys(settings.standbys)
         .session_timeout(settings.session_timeout);
-    if let Some(id) = &settings.instance_id {
+    // A static member would keep its place after a backfill has ended.
+    if let Some(id) = &settings.instance_id
+        && deployment.backfill.is_none()
+    {
         group = group.instance_id(id);
     }
     Ok(group.join()?)
@@ -204,21 +221,30 @@ async fn follow_group(
     if let Some(end) = joined {
         return Ok(end);
     }
-    if superseded::has_missed_change(session).await? {
+    // The instance is a member now. So a takeover that it does not read of here waits for it.
+    let mut watch = PlanWatch::new(session).await?;
+    if let Some(end) = watch.react()? {
+        return Ok(end);
+    }
+    if !session.deployment.is_current(&session.instance).await? {
         return Ok(End::Outdated);
     }
-    if is_bounded {
-        return bounded::run(session, member, assignment).await;
-    }
-    loop {
-        let has_waiting_tasks = superseded::start_tasks(session, assignment).await?;
-        let event = tokio::select! {
-            event = member.next() => event?,
-            () = tokio::time::sleep(superseded::PLAN_INTERVAL), if has_waiting_tasks => continue,
-        };
-        if let Some(end) = apply(event, assignment).await {
-            return Ok(end);
+    let running = async {
+        if is_bounded {
+            return bounded::run(session, member, assignment).await;
         }
+        loop {
+            for task in assignment.tasks_to_start() {
+                assignment.start(task).await;
+            }
+            if let Some(end) = next_change(member, assignment).await? {
+                return Ok(end);
+            }
+        }
+    };
+    tokio::select! {
+        end = watch.until_end() => end,
+        end = running => end,
     }
 }
 

@@ -6,7 +6,8 @@ use highwater_client::{ConfigChanges, NewTopic};
 use highwater_streams_plan::topics;
 
 use super::Instance;
-use super::deployment::{Catalog, owned_topic};
+use super::deployment::Catalog;
+use super::written_topics::owned_topic;
 use crate::error::Result;
 
 /// The `retention.ms` that apps with a plan of version 1 give these topics: 7 days.

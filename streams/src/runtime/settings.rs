@@ -71,6 +71,7 @@ impl Settings {
                 on_unreadable: OnUnreadable::Dead,
                 max_dead_per_thousand: 500,
                 allows_late_after_end: false,
+                leaves_failed_out: false,
             },
             max_call_time: Duration::from_mins(1),
             compression: Compression::None,

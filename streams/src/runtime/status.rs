@@ -9,7 +9,7 @@ use highwater_streams_plan::{TaskReport, TaskStatus};
 
 use super::misplaced::{Finding, Findings};
 use crate::LateReason;
-use crate::task::{Counts, TaskId};
+use crate::task::{Counts, End, TaskId};
 use crate::time::{Newest, Published, TopicTime, WriterLog};
 use crate::topology::Stage;
 
@@ -86,10 +86,12 @@ pub struct StepStatus {
 pub(super) struct Board {
     pub(super) totals: Status,
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
-    /// The tasks that the instance has, and leaves to a later program.
-    pub(super) waiting: BTreeMap<TaskId, TaskReport>,
     /// Why the instance stays out of the group.
     pub(super) absence: Option<String>,
+    /// It stands by, because another program has taken the app over.
+    pub(super) is_superseded: bool,
+    /// The id of its takeover request, while that may be stored.
+    pub(super) takeover: Option<String>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.
     pub(super) long_calls: BTreeMap<TaskId, String>,
     /// Sentences about a whole stage, by its name. Its first task reports them.
@@ -114,7 +116,7 @@ pub(super) struct Board {
     /// How far this instance has read the topics of `table_everywhere`.
     pub(super) everywhere: BTreeMap<TopicPartition, u64>,
     /// Where a bounded run ends.
-    pub(super) ends: BTreeMap<TopicPartition, u64>,
+    pub(super) ends: BTreeMap<TopicPartition, End>,
     /// The partitions of input topics among those, until they are read to that end.
     pub(super) unread: BTreeSet<TopicPartition>,
     /// The tasks that have made the last commit of a bounded run.
@@ -148,18 +150,15 @@ impl Board {
     }
 
     pub(super) fn reports(&self) -> impl Iterator<Item = TaskReport> {
-        self.tasks
-            .iter()
-            .chain(&self.waiting)
-            .map(|(task, report)| {
-                let mut report = report.clone();
-                report.notes.extend(self.long_calls.get(task).cloned());
-                if task.partition == 0 {
-                    let of_stage = self.stage_notes.get(&report.status.stage);
-                    report.notes.extend(of_stage.into_iter().flatten().cloned());
-                }
-                report
-            })
+        self.tasks.iter().map(|(task, report)| {
+            let mut report = report.clone();
+            report.notes.extend(self.long_calls.get(task).cloned());
+            if task.partition == 0 {
+                let of_stage = self.stage_notes.get(&report.status.stage);
+                report.notes.extend(of_stage.into_iter().flatten().cloned());
+            }
+            report
+        })
     }
 
     pub(super) fn count(&mut self, stage: &Stage, counts: &Counts) {
@@ -190,7 +189,6 @@ impl Board {
 
     pub(super) fn forget_tasks(&mut self) {
         self.tasks.clear();
-        self.waiting.clear();
         self.long_calls.clear();
         self.totals.longest_call = Duration::ZERO;
         self.output_marks.clear();

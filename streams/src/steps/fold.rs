@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use super::RESULTS;
 use super::version_1::{OldDeletes, OldEvents};
-use crate::aggregate::check_stored;
+use super::{RESULTS, stored_rows};
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
 use crate::task::{Due, Event, HeldEvents, Next, Pass, Setup, Sorter, Step};
-use crate::time::{Expiry, OrderKey, Timers};
-use crate::topology::{Edge, FillRole, Node, Ordering, Rows};
+use crate::time::{Expiry, OrderKey};
+use crate::topology::{Edge, Node, Ordering, Rows};
 use crate::{Aggregate, Key, Stored, Time, Value};
 
 /// The time of a key's newest event, and the number of its values.
@@ -80,6 +79,7 @@ pub(crate) fn node<
     open: fn(&Setup<'_>, &A) -> F,
 ) -> Node {
     let aggregate = Arc::new(aggregate);
+    let stored_rows = stored_rows::step::<K, V, A>(Arc::clone(&aggregate));
     let node = Node::step(kind, vec![input], move |setup| {
         let mut step = Fold::<K, E, V, A, F> {
             aggregate: Arc::clone(&aggregate),
@@ -90,7 +90,6 @@ pub(crate) fn node<
             old_deletes: (F::RETRACTS.then(|| OldDeletes::open(setup, 2))).transpose()?,
             old_events: OldEvents::if_in_time_order(setup, 3, 4)?,
             newest: Time::MIN,
-            to_give: None,
         };
         if let Some(expiry) = &mut step.expiry {
             (step.states).scan(setup.store, |key, (time, _)| expiry.watch(key, time))?;
@@ -102,7 +101,10 @@ pub(crate) fn node<
     } else {
         Ordering::AtFrontier
     };
-    node.ordered(ordering).with_rows(Rows::Aggregates)
+    Node {
+        stored_rows: Some(stored_rows),
+        ..node.ordered(ordering).with_rows(Rows::Aggregates)
+    }
 }
 
 struct Fold<K, E, V, A: Aggregate<V>, F> {
@@ -115,39 +117,9 @@ struct Fold<K, E, V, A: Aggregate<V>, F> {
     sorter: Sorter<K, E>,
     old_deletes: Option<OldDeletes<K>>,
     old_events: Option<OldEvents<K, E>>,
-    /// The keys whose rows a fill still needs.
-    to_give: Option<Timers<K>>,
 }
 
 impl<K: Key, E, V, A: Aggregate<V>, F: Apply<K, E, A, A::State>> Fold<K, E, V, A, F> {
-    /// Gives each row once, with its time.
-    fn give_rows(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        let keys = match &mut self.to_give {
-            Some(keys) => keys,
-            None => {
-                let mut keys = Timers::new();
-                (self.states).scan(pass.store, |key, (time, _)| {
-                    pass.host.beat();
-                    keys.add(time, key);
-                })?;
-                self.to_give.insert(keys)
-            }
-        };
-        let mut out = Vec::new();
-        while let Some((time, _, key)) = pass.fire(keys, Time::MAX) {
-            let entry = self.states.get(pass.store, &key)?;
-            entry.map_or(Ok(()), |(_, state)| check_stored(&*self.aggregate, state))?;
-            let event = Event::by_clock(key, (), time);
-            let finish = || Ok(entry.map(|(_, state)| self.aggregate.finish(state)));
-            out.extend(pass.attempt(&event, finish)?.map(|row| event.with(row)));
-        }
-        if pass.has_fired_enough() {
-            pass.hold();
-        }
-        pass.put(RESULTS, out);
-        Ok(())
-    }
-
     #[inline]
     fn on_event(
         &mut self,
@@ -222,9 +194,6 @@ where
     F: Apply<K, E, A, A::State>,
 {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        if pass.fill == Some(FillRole::GiveRows) {
-            return self.give_rows(pass);
-        }
         let mut events = pass.take(0);
         if let Some(old) = &mut self.old_events {
             old.move_to(pass, &mut events)?;

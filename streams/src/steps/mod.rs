@@ -20,6 +20,7 @@ pub(crate) mod sink;
 pub(crate) mod sort_by_time;
 pub(crate) mod source;
 pub(crate) mod stateless;
+pub(crate) mod stored_rows;
 pub(crate) mod suppress;
 pub(crate) mod table_join;
 mod version_1;

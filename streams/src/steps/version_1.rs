@@ -52,9 +52,7 @@ impl<K: Key, V: Stored> OldEvents<K, V> {
         pass: &mut Pass<'_>,
         events: &mut Vec<Event<K, V>>,
     ) -> Result<()> {
-        while pass.fill.is_none()
-            && let Some(id) = self.ids.pop()
-        {
+        while let Some(id) = self.ids.pop() {
             pass.host.beat();
             if let Some((time, value, origin)) = self.held.remove(pass, &id)? {
                 let event = Event::computed(id.1, value, time, old_order(time, id.0));
@@ -163,7 +161,6 @@ impl<K: Key, R: Stored> OldRows<K, R> {
             until = Time::from_millis(pass.mark().frontier.time_ms) - pass.step().disorder;
         }
         while self.timers.next_due().is_some_and(|due| due <= until)
-            && pass.fill.is_none()
             && pass.may_fire()
             && let Some((_, _, key)) = self.timers.pop(until)
         {

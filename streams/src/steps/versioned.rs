@@ -60,7 +60,7 @@ impl<K: Key, V: Value + Stored> Step for Newest<K, V> {
             let is_newest = known <= change.time;
             // The newest change of a key is its current row, however old it is.
             let oldest = pass.own_watermark(&change) - self.history;
-            if change.time < oldest && !is_newest && pass.fill.is_none() {
+            if change.time < oldest && !is_newest {
                 pass.late(LATE, change, LateReason::HistoryExpired, oldest)?;
                 continue;
             }

@@ -34,6 +34,8 @@ pub(crate) struct Tolerance {
     pub(crate) max_dead_per_thousand: usize,
     /// An event for a result that `run_to_end` has closed is late, and does not end the app.
     pub(crate) allows_late_after_end: bool,
+    /// A failed record gets no dead letter, because the app has processed it before.
+    pub(crate) leaves_failed_out: bool,
 }
 
 #[derive(Default)]
@@ -48,7 +50,7 @@ pub(crate) struct Counts {
     pub(crate) marks: u32,
     /// For each step that wrote to the late or dead topic, that topic and the first reason.
     pub(crate) set_aside: BTreeMap<String, (String, String)>,
-    /// A sentence about the first old record that has failed in a fill.
+    /// A sentence about the first old record that has failed in a backfill.
     pub(crate) left_out: Option<String>,
     /// By the index of the step: the events that it has taken, and the time that it has run.
     pub(crate) steps: Vec<(u64, Duration)>,
@@ -172,7 +174,6 @@ pub(super) enum Letter<'a> {
 pub(crate) struct Effects {
     pub(super) plan: Arc<Plan>,
     pub(super) partition: u32,
-    pub(super) is_filling: bool,
     pub(super) outbox: Outbox,
     pub(super) counts: Counts,
     pub(super) quarantine: Quarantine,
@@ -196,7 +197,7 @@ impl Effects {
         if self.quarantine.with_letter.contains(&place) {
             return Ok(());
         }
-        panic.has_letter = !self.is_filling;
+        panic.has_letter = !self.plan.tolerance.leaves_failed_out;
         let step = panic.step.clone();
         let cause = panic.cause.clone();
         self.dead(&step, input, &arrival.record, &cause, notes, now)
@@ -253,19 +254,17 @@ impl Effects {
                 });
             }
         }
-        // The other steps have had the record, and would get it once more with each replay.
-        if self.is_filling {
+        if tolerance.leaves_failed_out {
             self.counts.left_out.get_or_insert_with(|| {
                 format!(
-                    "new steps lack the old record at offset {offset} of {topic}/{partition}, and \
-                     any other that fails on its way to them: {}",
+                    "new operators lack the old record at offset {offset} of {topic}/{partition}, \
+                     and any other that fails on its way to them: {}",
                     in_step()
                 )
             });
             return Ok(());
         }
         self.counts.dead += 1;
-        notes.extend((self.plan.ways.get(&topic)).map(|way| header(headers::WAY, way)));
         let json = input.json_of(record);
         let json = json.filter(|json| json.len() <= MAX_JSON_BYTES);
         notes.extend(json.map(|json| header(headers::JSON, json)));

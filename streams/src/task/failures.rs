@@ -147,6 +147,9 @@ impl Pass<'_> {
         reason: LateReason,
         closed: Time,
     ) -> Result<()> {
+        if self.step().is_repeated && !self.is_read(output) {
+            return Ok(());
+        }
         *self.effects.counts.late.entry(reason).or_default() += 1;
         let watermark = self.own_watermark(&event).max(closed);
         if self.is_read(output) {

@@ -45,12 +45,17 @@ impl Task {
     /// The input to consume from. `None` if the task has to wait.
     #[inline]
     fn oldest_input(&mut self, now: Now) -> Result<Option<usize>> {
-        if let [only] = &mut self.inputs[..] {
+        if let [only] = &mut self.inputs[..]
+            && !self.is_paused
+        {
             only.peek(now)?;
             return Ok(only.has_head().then_some(0));
         }
         let mut oldest = None;
         for (index, input) in self.inputs.iter_mut().enumerate() {
+            if self.is_paused && !input.is_moved() {
+                continue;
+            }
             input.peek(now)?;
             let turn = match input.head_time() {
                 Some(time) if !input.goes_first => time,
@@ -72,6 +77,7 @@ impl Task {
             other.is_approaching(time - ALIGNMENT_SLACK, self.effects.plan.patience, now)
         };
         self.inputs[input].is_aligned
+            && !self.is_paused
             && time < now.wall - BACKLOG_AGE
             && self.inputs.iter_mut().any(approaches)
     }
@@ -80,12 +86,11 @@ impl Task {
     fn consume(&mut self, index: usize, now: Now) -> Result<bool> {
         let input = &mut self.inputs[index];
         let (record, decoded) = input.pop();
-        let is_first_reading = self.fill.is_none();
-        self.effects.counts.records += u64::from(!input.is_moved() && is_first_reading);
+        self.effects.counts.records += u64::from(!input.is_moved());
         let (time, order) = match decoded {
             Decoded::Event(time) => (time, order_at(input.position_of(&record, time, now))),
             Decoded::OrderedEvent(time, order) => (time, order),
-            Decoded::Unreadable(cause) if is_first_reading => {
+            Decoded::Unreadable(cause) if !self.effects.plan.tolerance.leaves_failed_out => {
                 self.effects
                     .dead("read", input, &record, &cause, Vec::new(), now.wall)?;
                 return Ok(false);

@@ -56,13 +56,6 @@ impl Task {
     }
 
     pub(crate) fn advice(&self, now: Now) -> Option<Advice> {
-        if self.fill.is_some() {
-            return Some(Advice {
-                text: "it reads old records once more for the new steps, and the others wait"
-                    .into(),
-                is_urgent: false,
-            });
-        }
         let input = self.slowest_input().filter(|input| !input.has_head())?;
         let wait = input.timing.wait(now)?;
         let place = format!("{}/{}", input.topic, self.id.partition);

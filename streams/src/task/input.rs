@@ -57,6 +57,25 @@ pub(crate) enum Decoded {
     Skipped,
 }
 
+/// Where a bounded run stops in a partition.
+#[derive(Clone, Copy)]
+pub(crate) struct End {
+    pub(crate) offset: u64,
+    /// The partition has further records. They may precede those of other partitions, so its bounds
+    /// must not follow the others.
+    pub(crate) has_more: bool,
+}
+
+impl End {
+    /// The end of a partition that has no record from `offset` on.
+    pub(crate) fn of_log(offset: u64) -> Self {
+        Self {
+            offset,
+            has_more: false,
+        }
+    }
+}
+
 pub(crate) struct Input {
     pub(crate) topic: Arc<str>,
     /// The offset after the last processed record.
@@ -82,8 +101,8 @@ pub(crate) struct Input {
     pub(super) counts: bool,
     pub(super) source: Box<dyn Source>,
     pub(super) timing: Timing,
-    /// What was committed when the task opened.
-    pub(super) opened_at: Progress,
+    /// The task has committed nothing of this input, which so says nothing about the task's time.
+    pub(super) is_joining: bool,
     /// The partition and the number of partitions, if a step relies on where the keys are.
     placement: Option<(u32, u32)>,
     /// The ranges of this partition in which replayed copies are skipped.
@@ -109,8 +128,10 @@ pub(crate) struct Input {
     reached: (Time, Duration),
     /// A high watermark that the position has not reached yet, and when it was asked for.
     unconfirmed: Option<(u64, Now)>,
-    /// The offset at which a bounded run or a fill stops.
+    /// The offset at which a bounded run stops.
     end: u64,
+    /// See [`End::has_more`].
+    has_more_after_end: bool,
 }
 
 impl Input {
@@ -118,21 +139,14 @@ impl Input {
         opening: &Opening<'_>,
         step: usize,
         reading: &Reading,
-        committed: Progress,
+        progress: Progress,
     ) -> Result<Self> {
         let Opening {
             plan, store, now, ..
         } = *opening;
         let stage = &plan.stages[opening.id.stage];
         let (planned, topic) = (&stage.steps[step], &reading.topic);
-        let (mut progress, mut end, mut counts) = (committed, u64::MAX, stage.counts(planned));
-        if let Some(epoch) = opening.fill() {
-            end = committed.offset;
-            counts &= planned.fills.contains_key(&epoch);
-            if planned.fills.contains_key(&epoch) && committed.epoch < epoch {
-                progress = committed.in_fill(epoch);
-            }
-        }
+        let counts = stage.counts(planned);
         let needs = planned.needs;
         let is_checked = needs.placed_keys && reading.moved_format.is_none() && topic.checks_keys;
         let timing = Timing::open(plan, reading, store, progress, now)?;
@@ -159,8 +173,8 @@ impl Input {
             source: (reading.source)(&Setup::new(planned, store)),
             reached: (timing.reached(), now.elapsed),
             timing,
-            opened_at: committed,
-            placement: (is_checked && planned.partitions > 1 && opening.fill().is_none())
+            is_joining: progress.is_joining,
+            placement: (is_checked && planned.partitions > 1)
                 .then_some((opening.id.partition, planned.partitions)),
             rereads: rereads.cloned().collect(),
             to_json: reading.to_json,
@@ -176,7 +190,8 @@ impl Input {
             is_caught_up: false,
             backlog_end: u64::MAX,
             unconfirmed: None,
-            end,
+            end: u64::MAX,
+            has_more_after_end: false,
         })
     }
 
@@ -219,11 +234,12 @@ impl Input {
     }
 
     /// The first end stays, because the records beyond it may have been discarded.
-    pub(super) fn end_at(&mut self, offset: u64) {
-        self.end = self.end.min(offset);
+    pub(super) fn end_at(&mut self, end: End) {
+        self.end = self.end.min(end.offset);
+        self.has_more_after_end |= end.has_more;
     }
 
-    /// Whether a bounded run or a fill has yet to read it to its end.
+    /// Whether a bounded run has yet to read it to its end.
     pub(crate) fn is_before_end(&self) -> bool {
         self.end < u64::MAX && !self.has_ended()
     }

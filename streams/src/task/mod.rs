@@ -3,10 +3,6 @@
 //! The task gathers records into a chunk, and runs each step once over the whole chunk.
 //!
 //! There is no undo. To roll back, the owner drops the task and opens it again at the last commit.
-//!
-//! After an upgrade whose new steps need old records, the task opens to *fill* them: it reads its
-//! inputs once more up to their committed offsets, and runs only the steps that lead to the new
-//! ones. When that is committed, the owner opens it again.
 
 mod chunk;
 mod effects;
@@ -32,7 +28,9 @@ use self::chunk::Chunk;
 pub(crate) use self::chunk::{Event, Events, Origin, Side};
 use self::effects::Effects;
 pub(crate) use self::effects::{Counts, Quarantine, Tolerance};
-pub(crate) use self::input::{Decoded, Input, NULL_VALUE, Source, check_state_key, read_records};
+pub(crate) use self::input::{
+    Decoded, End, Input, NULL_VALUE, Source, check_state_key, read_records,
+};
 use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, MAX_HEADERS, StateLog, TopicWriter};
 use self::pass::Outlet;
@@ -93,14 +91,6 @@ pub(crate) struct Opening<'a> {
 }
 
 impl Opening<'_> {
-    /// The oldest upgrade whose new steps the task has not filled.
-    fn fill(&self) -> Option<u64> {
-        let done = self.progress.iter().map(|progress| progress.epoch).min()?;
-        let steps = self.plan.stages[self.id.stage].steps.iter();
-        let epochs = steps.flat_map(|step| step.fills.keys().copied());
-        epochs.filter(|epoch| *epoch > done).min()
-    }
-
     /// Whether the task is new, or a tool has set the offsets of all its inputs.
     fn restarts_time(&self) -> bool {
         let mut readings = self.plan.stages[self.id.stage].inputs();
@@ -109,7 +99,6 @@ impl Opening<'_> {
         };
         readings.all(|(reading, _)| reading.moved_format.is_none())
             && self.progress.iter().all(has_no_time)
-            && self.fill().is_none()
     }
 
     /// The task's watermark at its last commit.
@@ -117,7 +106,7 @@ impl Opening<'_> {
         let committed = self.progress.iter().map(|progress| progress.task_watermark);
         let committed = committed.max().unwrap_or(Time::MIN);
         // Where a tool has set the offsets of the program's own inputs, time begins again.
-        let is_set = |input: &Input| !input.is_moved() && !input.opened_at.is_joining;
+        let is_set = |input: &Input| !input.is_moved() && !input.is_joining;
         if committed > Time::MIN || inputs.iter().all(is_set) {
             return Ok(committed);
         }
@@ -141,8 +130,8 @@ pub(crate) struct Task {
     chunk: Chunk,
     effects: Effects,
     host: Arc<Host>,
-    /// The upgrade whose new steps it fills.
-    fill: Option<u64>,
+    /// A takeover is draining the repartition topics, so the task reads only those.
+    is_paused: bool,
     /// The lowest watermark of the inputs that count. It never falls.
     watermark: Time,
     /// That watermark when the task opened. An input may have followed the clock up to it.
@@ -177,7 +166,7 @@ pub(crate) struct Task {
 
 impl Task {
     pub(crate) fn open(opening: Opening<'_>, quarantine: Quarantine) -> Result<Self> {
-        let (Opening { plan, id, .. }, fill) = (opening, opening.fill());
+        let Opening { plan, id, .. } = opening;
         let planned_steps = &plan.stages[id.stage].steps;
         let (mut inputs, mut steps, mut outlets) = (Vec::new(), Vec::new(), Vec::new());
         for (index, planned) in planned_steps.iter().enumerate() {
@@ -187,7 +176,6 @@ impl Task {
                     let committed = opening.progress[inputs.len()];
                     inputs.push(Input::open(&opening, index, reading, committed)?);
                 }
-                Work::Step(_) if fill.is_some_and(|epoch| !planned.fills.contains_key(&epoch)) => {}
                 Work::Step(build) => {
                     let setup = Setup {
                         restarts_time: opening.restarts_time(),
@@ -204,9 +192,6 @@ impl Task {
             outlets.push(outlet);
         }
         let watermark = opening.watermark(&inputs)?;
-        // A fill commits these again.
-        (inputs.iter_mut()).for_each(|input| input.opened_at.task_watermark = watermark);
-        let start = if fill.is_some() { Time::MIN } else { watermark };
         let task = Self {
             id,
             steps,
@@ -215,15 +200,14 @@ impl Task {
             effects: Effects {
                 plan: Arc::clone(plan),
                 partition: id.partition,
-                is_filling: fill.is_some(),
                 outbox: Outbox::default(),
                 counts: Counts::default(),
                 quarantine,
             },
             host: Arc::clone(opening.host),
-            fill,
-            watermark: start,
-            opened_watermark: start,
+            is_paused: false,
+            watermark,
+            opened_watermark: watermark,
             has_lag: false,
             watermark_rose_at: opening.now.wall,
             has_due_timers: true,
@@ -247,16 +231,17 @@ impl Task {
         &self.effects.plan.stages[self.id.stage]
     }
 
-    /// The upgrade whose new steps it fills. Once that is committed, it must be opened again.
-    pub(crate) fn fill(&self) -> Option<u64> {
-        self.fill
+    /// While a task is paused, its input topics and its clock stand still. So it comes to rest once
+    /// it has processed what its repartition topics hold.
+    pub(crate) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
     }
 
     /// Lets a bounded run stop where `end_of` says for each topic. If it `drains`, it then closes
     /// all windows and fires all timers.
-    pub(crate) fn end_at(&mut self, drains: bool, end_of: impl Fn(&Arc<str>) -> Option<u64>) {
-        self.drains = drains && self.fill.is_none();
-        for input in self.inputs.iter_mut().filter(|_| self.fill.is_none()) {
+    pub(crate) fn end_at(&mut self, drains: bool, end_of: impl Fn(&Arc<str>) -> Option<End>) {
+        self.drains = drains;
+        for input in &mut self.inputs {
             if let Some(end) = end_of(&input.topic) {
                 input.end_at(end);
             }
@@ -285,7 +270,7 @@ impl Task {
         let steps = &self.effects.plan.stages[self.id.stage].steps;
         for input in &mut self.inputs {
             let others = newest.around(&steps[input.step].neighbours);
-            if input.has_ended() && self.fill.is_none() {
+            if input.has_ended() {
                 input.follow_after_end(others, all_have_ended, self.drains);
             } else {
                 input.others_reached(others, now);
@@ -332,23 +317,24 @@ impl Task {
 
     /// It stops with the input, or timers that repeat would keep a bounded run from its end.
     fn advance_clock(&mut self, now: Now) {
-        if !self.has_due_timers && !self.has_ended {
+        if !self.has_due_timers && !self.has_ended && !self.is_paused {
             self.clock = now.wall;
         }
     }
 
     /// Gives the sources the bounds of their inputs. Returns whether any has changed.
     fn update_bounds(&mut self, now: Now) -> bool {
-        let has_ended = self.inputs.iter().all(|input| match self.fill {
-            Some(_) => input.has_ended(),
-            None => input.has_final_bounds(),
-        });
+        let has_ended = self.inputs.iter().all(Input::has_final_bounds);
         let mut has_changed = has_ended != self.has_ended;
         self.has_ended = has_ended;
         self.has_lag = self.inputs.iter().any(Input::has_lag);
         let mut lowest = None;
         for input in &self.inputs {
-            let mark = input.mark(self.opened_watermark, now);
+            let mark = if self.is_paused && !input.is_moved() {
+                self.outlets[input.step].mark
+            } else {
+                input.mark(self.opened_watermark, now)
+            };
             has_changed |= std::mem::replace(&mut self.outlets[input.step].mark, mark) != mark;
             if input.counts {
                 lowest = Some(mark.watermark.min(lowest.unwrap_or(Time::MAX)));
@@ -406,7 +392,6 @@ impl Task {
                 frontier,
                 is_draining,
                 has_lag: self.has_lag,
-                fill: self.fill.map(|epoch| planned[open.index].fills[&epoch]),
                 jobs: Jobs::None,
                 host: &self.host,
                 origin: Origin::NONE,
@@ -437,17 +422,8 @@ impl Task {
             self.jobs = self.jobs.max(pass.jobs);
             pass.finish(entered.elapsed());
         }
-        self.end_chunk();
-        Ok(true)
-    }
-
-    fn end_chunk(&mut self) {
         self.chunk.clear();
-        // The last reader of an output takes its events, and may be a step that does not run.
-        if self.fill.is_some() {
-            let outputs = self.outlets.iter_mut().flat_map(|it| &mut it.events);
-            outputs.for_each(|events| *events = None);
-        }
+        Ok(true)
     }
 
     /// The store has applied the last commit. For `evict` see [`Persist::committed`].
@@ -482,7 +458,7 @@ impl Task {
 
     /// Whether a bounded run has no work left. Right after [`Task::seal`], that commit is its last.
     pub(crate) fn is_finished(&self) -> bool {
-        self.has_ended && !self.has_due_timers && self.jobs == Jobs::None && self.fill.is_none()
+        self.has_ended && !self.has_due_timers && self.jobs == Jobs::None
     }
 
     pub(crate) fn watermark(&self) -> Option<Time> {

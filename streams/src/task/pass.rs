@@ -15,7 +15,7 @@ use crate::host::Host;
 use crate::metadata::Carried;
 use crate::state::Store;
 use crate::time::{Mark, Now, OrderKeys, Position};
-use crate::topology::{FillRole, PlannedStep};
+use crate::topology::PlannedStep;
 use crate::{BoxError, Key, Time, Value};
 
 type Written = Result<(), BoxError>;
@@ -69,8 +69,6 @@ pub(crate) struct Pass<'a> {
     pub(super) is_draining: bool,
     /// The task or one before it has input that is not processed yet.
     pub(crate) has_lag: bool,
-    /// The step's part while the task fills new steps from history.
-    pub(crate) fill: Option<FillRole>,
     pub(crate) jobs: Jobs,
     pub(crate) host: &'a Arc<Host>,
     /// The record that is blamed if the step panics.
@@ -120,9 +118,7 @@ impl<'a> Pass<'a> {
     /// The events of an input. Only an output with several readers is cloned.
     pub(crate) fn take<K: Key, V: Value>(&mut self, input: usize) -> Vec<Event<K, V>> {
         let from = self.step().node.inputs[input].from;
-        let is_wanted = self.fill.is_none_or(|role| role.takes(input));
-        let (Some(events), true) = (&mut self.outlets[from.node].events[from.output], is_wanted)
-        else {
+        let Some(events) = &mut self.outlets[from.node].events[from.output] else {
             return Vec::new();
         };
         let events: &mut Vec<Event<K, V>> = events.downcast_mut().expect("ports are typed");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use highwater_streams_plan::progress::{FillPlace, Metadata};
+use highwater_streams_plan::progress::Metadata;
 
 use crate::Time;
 use crate::time::{Known, Pace};
@@ -14,25 +14,17 @@ pub(crate) struct Progress {
     pub(crate) known: Known,
     /// A stream time beyond that of its events, which the clock or its writers imply.
     pub(crate) reached: Time,
-    pub(crate) epoch: u64,
-    pub(super) fill: Option<FillPlace>,
-    /// Records below this offset are gone. It is not committed.
-    pub(super) earliest: u64,
     /// The input is new to the task, and says nothing about its time. It is not committed.
     pub(super) is_joining: bool,
 }
 
 impl Progress {
-    /// `epoch` is the newest: new steps need nothing that the old ones have not read.
-    pub(crate) fn start(offset: u64, epoch: u64) -> Self {
+    pub(crate) fn start(offset: u64) -> Self {
         Self {
             offset,
             task_watermark: Time::MIN,
             known: Known::NOTHING,
             reached: Time::MIN,
-            epoch,
-            fill: None,
-            earliest: 0,
             is_joining: false,
         }
     }
@@ -55,14 +47,8 @@ impl Progress {
                 loaded_at: Time::from_millis(stored.loaded_at_ms),
             },
             reached: Time::from_millis(stored.reached_ms),
-            fill: stored.fill,
-            ..Self::start(offset, stored.epoch)
+            ..Self::start(offset)
         })
-    }
-
-    /// Records below `earliest` are gone, so no fill begins there.
-    pub(crate) fn fill_from(self, earliest: u64) -> Self {
-        Self { earliest, ..self }
     }
 
     /// For an input that the task has yet to commit.
@@ -72,25 +58,6 @@ impl Progress {
             is_joining: true,
             ..self
         }
-    }
-
-    /// Where the partition is read once more for the new steps of an upgrade.
-    pub(super) fn in_fill(&self, epoch: u64) -> Self {
-        let place = (self.fill).filter(|place| place.epoch.is_none_or(|own| own == epoch));
-        let offset = place.map_or(0, |place| place.offset).max(self.earliest);
-        let mut progress = Self::start(offset.min(self.offset), epoch);
-        progress.known.watermark = place.map_or(Time::MIN, |it| Time::from_millis(it.watermark_ms));
-        progress
-    }
-
-    /// The same, with a note that the partition is read once more up to `reached`.
-    pub(super) fn with_fill(self, epoch: u64, reached: Self) -> Self {
-        let fill = Some(FillPlace {
-            epoch: Some(epoch),
-            offset: reached.offset,
-            watermark_ms: reached.known.watermark.as_millis(),
-        });
-        Self { fill, ..self }
     }
 
     pub(crate) fn metadata(&self) -> String {
@@ -106,8 +73,7 @@ impl Progress {
             delay_ms,
             is_loading: self.known.pace == Pace::Loading,
             loaded_at_ms: self.known.loaded_at.as_millis(),
-            epoch: self.epoch,
-            fill: self.fill,
+            ..Metadata::NOTHING
         };
         stored.to_string()
     }
@@ -124,8 +90,7 @@ mod tests {
             "w1 -5 9 false",
             "w1 -5 9 true d15000",
             "w1 -5 9 true d15000 s1009 r2000",
-            "w1 -5 9 false loading h20 e3 f4,-8",
-            "w1 -5 9 false loading h20 e3 f4,-8,5",
+            "w1 -5 9 false loading h20",
         ] {
             assert_eq!(again(metadata).as_deref(), Some(metadata));
         }
@@ -134,18 +99,12 @@ mod tests {
     }
 
     #[test]
-    fn a_seek_keeps_the_fill_and_nothing_of_time() {
+    fn a_seek_keeps_the_backfill_of_version_1_and_nothing_of_time() {
         use highwater_streams_plan::progress::after_seek;
 
-        let expected = Progress {
-            fill: Some(FillPlace {
-                epoch: Some(5),
-                offset: 4,
-                watermark_ms: -8,
-            }),
-            ..Progress::start(7, 3)
-        };
+        let expected = Progress::start(7);
         let metadata = after_seek("w1 -5 9 false loading h20 e3 f4,-8,5");
+        assert!(metadata.ends_with(" false e3 f4,-8,5"), "{metadata}");
         assert_eq!(Progress::parse(7, &metadata), Some(expected));
         assert_eq!(after_seek("set by hand"), "");
     }

@@ -29,10 +29,8 @@ impl Task {
     /// Runs a pass in which nothing fires, so that no event meets a step without its watermark.
     pub(super) fn resume(mut self, opening: Opening<'_>) -> Result<Self> {
         let Opening { store, now, .. } = opening;
-        if self.fill.is_none() {
-            let stored = store.read(HOLDS_KEY, |bytes| Ok(postcard::from_bytes(bytes)?))?;
-            self.holds = stored.unwrap_or_default();
-        }
+        let stored = store.read(HOLDS_KEY, |bytes| Ok(postcard::from_bytes(bytes)?))?;
+        self.holds = stored.unwrap_or_default();
         self.has_stale_holds = opening.restarts_time() && !self.holds.is_empty();
         let steps = &self.effects.plan.stages[self.id.stage].steps;
         for (step, outlet) in steps.iter().zip(&mut self.outlets) {
@@ -61,10 +59,10 @@ impl Task {
         Ok(self)
     }
 
-    /// Time that has changed no state needs no record. While the task fills, the holds stay.
+    /// Time that has changed no state needs no record.
     pub(super) fn flush_holds(&mut self, log: &mut StateLog) -> Result<(), BoxError> {
         let must_write = self.has_stale_holds || (self.has_ended && self.drains);
-        if self.fill.is_some() || (log.changes.is_empty() && !must_write) {
+        if log.changes.is_empty() && !must_write {
             return Ok(());
         }
         self.has_stale_holds = false;

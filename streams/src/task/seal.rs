@@ -7,9 +7,7 @@ use highwater_streams_plan::state_log::WATERMARK_KEY;
 
 use super::sorter::Sources;
 use super::timing::Timing;
-use super::{
-    Announce, Batch, Counts, Input, Jobs, Occasion, Progress, StateLog, Task, TopicWriter,
-};
+use super::{Announce, Batch, Counts, Input, Occasion, Progress, StateLog, Task, TopicWriter};
 use crate::Time;
 use crate::error::{Error, Result};
 use crate::state::{Change, Store};
@@ -85,14 +83,12 @@ impl Task {
             inputs: self.inputs.iter().map(by_records).collect(),
             outputs: watermarks.values().map(roughly).collect(),
         };
-        let is_busy = self.has_due_timers || self.jobs == Jobs::Enough;
-        let is_filled = self.fill.is_some() && self.has_ended && !is_busy;
-        if output.is_empty() && state.is_empty() && sealed == self.sealed && !is_filled {
+        if output.is_empty() && state.is_empty() && sealed == self.sealed {
             return Ok(None);
         }
         self.sealed = sealed;
         self.effects.quarantine.seal();
-        let progress = |input: &Input| (Arc::clone(&input.topic), self.progress(input, is_filled));
+        let progress = |input: &Input| (Arc::clone(&input.topic), input.progress(self.watermark));
         let is_written = |topic: &&Arc<str>| output.iter().any(|batch| batch.topic == **topic);
         Ok(Some(Commit {
             written: watermarks.keys().filter(is_written).cloned().collect(),
@@ -127,7 +123,7 @@ impl Task {
         }
         let unwritable = |error| Error::step("read", error);
         self.flush_holds(&mut log).map_err(unwritable)?;
-        if !log.changes.is_empty() && self.stage().time_matters() && self.fill.is_none() {
+        if !log.changes.is_empty() && self.stage().time_matters() {
             let text = self.watermark.as_millis().to_string();
             log.write(WATERMARK_KEY, Some(text.as_bytes()))
                 .map_err(unwritable)?;
@@ -140,23 +136,6 @@ impl Task {
             }
         }
         Ok((log.writer.take(), log.changes))
-    }
-
-    /// While the task fills, the offset and the watermarks of the other steps stay.
-    fn progress(&self, input: &Input, is_filled: bool) -> Progress {
-        let own = input.progress(self.watermark);
-        match self.fill {
-            None => Progress {
-                epoch: own.epoch.max(self.effects.plan.epoch),
-                ..own
-            },
-            Some(epoch) if is_filled => Progress {
-                epoch: own.epoch.max(epoch),
-                fill: None,
-                ..input.opened_at
-            },
-            Some(epoch) => input.opened_at.with_fill(epoch, own),
-        }
     }
 
     fn output_watermarks(&self) -> BTreeMap<Arc<str>, Published> {

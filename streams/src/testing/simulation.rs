@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::host::Host;
 use crate::state::Store;
 use crate::task::{
-    Announce, Batch, CHUNK_RECORDS, Commit, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId,
+    Announce, Batch, CHUNK_RECORDS, Commit, End, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId,
     Worked,
 };
 use crate::time::{Newest, Now, TopicTime};
@@ -159,7 +159,7 @@ impl Simulation {
             let topics = plan.stages[id.stage].topics_of(id.partition);
             let state = (
                 Store::default(),
-                topics.map(|_| Progress::start(0, 0)).collect(),
+                topics.map(|_| Progress::start(0)).collect(),
             );
             SimulatedTask::open(&plan, id, state, Host::new(None), now)
         };
@@ -216,8 +216,7 @@ impl Simulation {
         for SimulatedTask { task, .. } in &self.tasks {
             task.note_positions(&mut newest);
             let mut inputs = task.inputs.iter();
-            all_have_ended &= task.fill().is_none()
-                && !inputs.any(|input| !input.is_moved() && input.is_before_end());
+            all_have_ended &= !inputs.any(|input| !input.is_moved() && input.is_before_end());
         }
         for simulated in &mut self.tasks {
             simulated.task.follow(&newest, all_have_ended, self.now);
@@ -318,7 +317,7 @@ impl Simulation {
             simulated.task.end_at(drains, |topic| {
                 let mut writers = self.plan.writers_of(topic);
                 let is_complete = writers.all(|stage| !unfinished.contains(&stage));
-                is_complete.then(|| self.topics.end(topic, simulated.id.partition))
+                is_complete.then(|| End::of_log(self.topics.end(topic, simulated.id.partition)))
             });
         }
         !unfinished.is_empty()
@@ -413,7 +412,7 @@ mod tests {
             ["lacks the step `count`", "` is back"]
                 .map(|words| plan.warnings.iter().filter(|it| it.contains(words)).count())
         });
-        assert_eq!(warnings, [[0, 0], [1, 0], [0, 2], [0, 0]]);
+        assert_eq!(warnings, [[0, 0], [1, 0], [0, 1], [0, 0]]);
     }
 
     #[test]

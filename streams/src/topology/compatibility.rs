@@ -1,11 +1,10 @@
 //! Compares a plan with the one that the app has stored, and makes the next one to store.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use highwater_streams_plan as stored;
 
-use super::fills::is_lookup;
-use super::{Node, Plan, PlannedStep, Reading, Routes, Work, duplicate};
+use super::{Fingerprint, Node, Plan, PlannedStep, Reading, Work, duplicate};
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::Setup;
@@ -32,7 +31,9 @@ impl Plan {
             stages: Vec::new(),
             state: old.state.clone(),
             everywhere: self.everywhere.clone(),
-            fills: self.fills.clone(),
+            program: String::new(),
+            incomplete: old.incomplete.clone(),
+            fills: Vec::new(),
             former_inputs: self.former_inputs(old),
             before_reset: old.before_reset.clone(),
             repartitioned: old.repartitioned.clone(),
@@ -42,21 +43,19 @@ impl Plan {
         new.state
             .values_mut()
             .for_each(|state| state.is_used = false);
-        let mut with_new_state = BTreeSet::new();
-        for (index, stage) in self.stages.iter().enumerate() {
+        for stage in &self.stages {
             for step in stage.steps.iter().filter(|step| step.node.is_keyed) {
                 let before = old.state.get(&step.node.name);
                 let state = step_state(&stage.name, step, before, &self.renamed_key_types)?;
-                if before.is_some_and(|it| !it.is_used) {
-                    self.warnings.push(warning_of_return(&step.node));
+                if before.is_some_and(|it| !it.is_used) && !step.node.is_lookup() {
+                    self.warnings.push(warning_of_return(&step.node.name));
                 }
-                with_new_state.extend((before != Some(&state)).then_some(index));
+                new.incomplete.remove(&step.node.name);
                 new.state.insert(step.node.name.clone(), state);
             }
         }
         for (name, before) in &old.state {
             if before.is_used && !new.state[name].is_used {
-                with_new_state.extend(self.stages.iter().position(|it| it.name == before.stage));
                 self.warnings.push(format!(
                     "this program lacks the step `{name}`, which misses all events from now on. \
                      The rows that it has given stay in later steps and outputs. If this is an \
@@ -65,33 +64,20 @@ impl Plan {
                 ));
             }
         }
-        for (index, stage) in self.stages.iter().enumerate() {
-            // A new step may need marks that the old program does not send to its moved topic.
-            let moved = stage.outputs().filter(|output| self.is_moved(output));
-            let mut affected = moved
-                .flat_map(|topic| self.stages_after(topic))
-                .chain([index]);
-            let is_changed = affected.any(|stage| with_new_state.contains(&stage));
-            new.stages.push(self.describe(index, old, is_changed));
+        new.stages = (0..self.stages.len())
+            .map(|index| self.describe(index, old))
+            .collect();
+        let is_same = Fingerprint::of(old) == Fingerprint::of(&new);
+        let newest = old.stages.iter().map(|stage| stage.format).max();
+        for stage in &mut new.stages {
+            let before = old
+                .stages
+                .iter()
+                .find(|it| is_same && it.name == stage.name);
+            stage.format = before.map_or(newest.unwrap_or(0) + 1, |before| before.format);
         }
-        self.note_ways(&mut new);
         new.previous_operators = previous_operators(old, &new);
         Ok(new)
-    }
-
-    /// A replay compares the way that a dead record has come with that of the stored plan.
-    fn note_ways(&mut self, new: &mut stored::Plan) {
-        let routes = Routes::new(new).expect("a new plan has the edges of its steps");
-        let inputs = new.stages.iter().flat_map(|stage| &stage.inputs);
-        let moved = inputs.filter(|input| input.moved_format.is_some());
-        let ways = BTreeMap::from_iter(moved.map(|it| (it.topic.clone(), routes.way(&it.topic))));
-        for input in new.stages.iter_mut().flat_map(|stage| &mut stage.inputs) {
-            input.way = ways.get(&input.topic).cloned();
-        }
-        for (topic, way) in ways {
-            let json = serde_json::to_string(&way).expect("its maps have text keys");
-            self.ways.insert(topic, json);
-        }
     }
 
     fn former_inputs(&self, old: &stored::Plan) -> Vec<stored::Input> {
@@ -102,9 +88,8 @@ impl Plan {
             .collect()
     }
 
-    fn describe(&self, index: usize, old: &stored::Plan, has_new_state: bool) -> stored::Stage {
+    fn describe(&self, index: usize, old: &stored::Plan) -> stored::Stage {
         let stage = &self.stages[index];
-        let last_fill = old.fills.last().map(|fill| fill.epoch);
         let inputs = stage.inputs().map(|(reading, partitions)| {
             let topic = &reading.topic.name;
             stored::Input {
@@ -112,41 +97,25 @@ impl Plan {
                 partitions,
                 moved_format: reading.moved_format,
                 has_grown: old.has_grown(topic, partitions),
-                joined_after: old.input(topic).map_or(last_fill, |it| it.joined_after),
+                is_table: reading.is_table,
+                is_matched: reading.merge.is_some(),
+                joined_after: None,
+                way: None,
                 // One that comes back keeps its starts, and so skips nothing in new partitions.
                 ..old.known_input(topic).cloned().unwrap_or_default()
             }
         });
-        let mut inputs: Vec<_> = inputs.collect();
-        let outputs: Vec<_> = stage.outputs().map(ToString::to_string).collect();
-        let unchanged = old.stages.iter().find(|old| {
-            !has_new_state
-                && old.name == stage.name
-                && has_same(&old.inputs, &inputs)
-                && has_same(&old.outputs, &outputs)
-        });
-        // Not part of the format: older plans do not have these.
-        for (input, (reading, _)) in inputs.iter_mut().zip(stage.inputs()) {
-            input.is_table = reading.is_table;
-            input.is_matched = reading.merge.is_some();
-        }
-        let newest = old
-            .stages
-            .iter()
-            .map(|stage| stage.format)
-            .max()
-            .unwrap_or(0);
         let nodes = || stage.steps.iter().map(|step| &step.node);
         let sources = |node: &Node| node.inputs.iter().map(|edge| edge.from.node).collect();
         stored::Stage {
             name: stage.name.clone(),
             tasks: stage.tasks,
-            format: unchanged.map_or(newest + 1, |old| old.format),
-            inputs,
+            format: 0,
+            inputs: inputs.collect(),
             steps: nodes().map(|node| node.name.clone()).collect(),
             kinds: nodes().map(|node| node.kind.clone()).collect(),
             edges: nodes().map(sources).collect(),
-            outputs,
+            outputs: stage.outputs().map(ToString::to_string).collect(),
             state_topic: self.state_topic(index).map(|topic| topic.to_string()),
         }
     }
@@ -190,17 +159,10 @@ fn check_version(old: &stored::Plan) -> Result<()> {
     Err(Error::Incompatible(problem.into()))
 }
 
-fn warning_of_return(node: &Node) -> String {
-    let effect = match is_lookup(node) {
-        true => "may keep rows that were deleted without it. Under another name it gets all anew",
-        false => {
-            "lacks the events that were read without it. Under another name it can begin with \
-             `from_history`"
-        }
-    };
+fn warning_of_return(operator: &str) -> String {
     format!(
-        "step `{}` is back with its old state, and {effect}",
-        node.name
+        "operator `{operator}` is back with its old state, and lacks the events that were read \
+         without it. Under another name it can begin with `from_history`"
     )
 }
 
@@ -249,11 +211,6 @@ fn is_wider_integer(old: &str, new: &str) -> bool {
     let loses_sign = old.starts_with('i') && new.starts_with('u');
     let bits = value_bits(old).zip(value_bits(new));
     !loses_sign && bits.is_some_and(|(old, new)| old <= new)
-}
-
-/// In any order: moved topics are planned earlier once they exist.
-fn has_same<T: PartialEq>(one: &[T], other: &[T]) -> bool {
-    one.iter().all(|it| other.contains(it)) && other.iter().all(|it| one.contains(it))
 }
 
 /// The other way is refused, because the changes that wait in the step would be lost.

@@ -1,14 +1,13 @@
 //! The graph of steps that a program builds, and its division into stages.
 
+mod backfill;
 mod compatibility;
-mod fills;
+mod fingerprint;
 mod needs;
 mod ordering;
 mod patterns;
 mod plan;
 mod planner;
-mod routes;
-mod sharing;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -18,11 +17,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_proto::batch::Record;
 
-pub(crate) use self::fills::FillRole;
+pub(crate) use self::backfill::{Backfill, Copying, Transfer};
+pub(crate) use self::fingerprint::{Fingerprint, Route};
 pub(crate) use self::needs::Needs;
 pub(crate) use self::ordering::{Ordering, Waits};
 pub(crate) use self::plan::{Plan, PlannedStep, Stage, duplicate};
-pub(crate) use self::routes::{Place, Routes};
 use crate::error::{Error, Result};
 use crate::state::Upgrade;
 use crate::task::{Setup, Source, Step};
@@ -195,6 +194,8 @@ pub(crate) struct Node {
     pub(crate) in_time_order: bool,
     /// If an upgrade adds it, it gets the events that the app has read already.
     pub(crate) wants_history: bool,
+    /// For an aggregate: an operator that reads its rows from the records of its changelog.
+    pub(crate) stored_rows: Option<BuildStep>,
     /// How long its entries live, or the rows that it looks up.
     pub(crate) time_to_live: Option<Duration>,
     /// Its target is a moved topic.
@@ -213,7 +214,7 @@ pub(crate) enum Rows {
     Derives,
     /// It passes rows on, and a second time changes nothing in its state.
     Passes,
-    /// It passes rows on later, so none can pass it during a fill.
+    /// It passes rows on later.
     Delays,
     /// It aggregates events into rows, and can give all of them at once.
     Aggregates,
@@ -246,6 +247,7 @@ impl Node {
             can_sort: false,
             in_time_order: false,
             wants_history: false,
+            stored_rows: None,
             time_to_live: None,
             is_move: false,
         }
@@ -294,6 +296,11 @@ impl Node {
     /// the time of the results, so a silent one never stops a window.
     pub(crate) fn takes_only_rows(&self, input: usize) -> bool {
         self.rows == Rows::LooksUp && input == 1
+    }
+
+    /// Whether it looks up the events of its first input in the rows of its second.
+    pub(crate) fn is_lookup(&self) -> bool {
+        matches!(self.rows, Rows::LooksUp | Rows::LooksUpVersions)
     }
 
     pub(crate) fn with_rows(self, rows: Rows) -> Self {

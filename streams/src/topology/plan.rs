@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use highwater_streams_plan::{self as stored, topics};
 
-use super::fills::{self, FillRole, Route};
 use super::needs::{self, Needs};
 use super::planner::{self, Given, Placed};
-use super::{Graph, Node, Reading, Waits, ordering};
+use super::{Graph, Node, Reading, Waits, backfill, ordering};
 use crate::Time;
 use crate::error::{Error, Result};
 use crate::task::{Limits, Progress, TaskId, Tolerance};
@@ -20,6 +19,7 @@ use crate::topic::pattern;
 const PATIENCE: Duration = Duration::from_secs(2);
 const MAX_NAME_BYTES: usize = 100;
 
+#[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) app: String,
     pub(crate) stages: Vec<Stage>,
@@ -34,12 +34,6 @@ pub(crate) struct Plan {
     pub(crate) tolerance: Tolerance,
     /// For each input whose watermark other apps publish, their names.
     pub(crate) writers: BTreeMap<String, Vec<String>>,
-    /// For each moved topic, its [`stored::Way`] as JSON. The test driver has none.
-    pub(crate) ways: BTreeMap<String, String>,
-    /// The stored fills, and the one that this program adds.
-    pub(super) fills: Vec<stored::Fill>,
-    /// That of the last fill.
-    pub(crate) epoch: u64,
     pub(crate) patience: Duration,
     /// Limits how long a frontier waits beside a quiet partition. Only the test driver has a limit.
     pub(crate) max_straggler_wait: Duration,
@@ -51,6 +45,7 @@ pub(crate) struct Plan {
     pub(super) renamed_key_types: Vec<(String, String)>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Stage {
     pub(crate) name: String,
     pub(crate) tasks: u32,
@@ -58,6 +53,7 @@ pub(crate) struct Stage {
     pub(crate) steps: Vec<PlannedStep>,
 }
 
+#[derive(Clone)]
 pub(crate) struct PlannedStep {
     pub(crate) node: Node,
     pub(crate) partitions: u32,
@@ -66,8 +62,6 @@ pub(crate) struct PlannedStep {
     pub(crate) needs: Needs,
     /// It stems only from tables that are loaded first.
     pub(crate) goes_first: bool,
-    /// Its part in each fill, by epoch.
-    pub(crate) fills: BTreeMap<u64, FillRole>,
     /// What its events wait for before it takes them.
     pub(crate) waits: Waits,
     /// An event's own watermark is its stream time less this.
@@ -80,6 +74,8 @@ pub(crate) struct PlannedStep {
     pub(crate) neighbours: Neighbours,
     /// A step before it in its stage drops the events that come a second time.
     pub(crate) is_deduplicated: bool,
+    /// A backfill runs it again for the operators after it, so its late events are known already.
+    pub(crate) is_repeated: bool,
 }
 
 impl PlannedStep {
@@ -108,13 +104,8 @@ impl Plan {
     ) -> Result<Self> {
         Self::check(app, graph)?;
         let mut nodes = graph.expand(existing)?;
-        let filled = &fills::wanting(&mut nodes, old);
-        let given = Given {
-            app,
-            existing,
-            old,
-            filled,
-        };
+        backfill::settle_history(&mut nodes, old);
+        let given = Given { app, existing, old };
         let mut placed = planner::place(&nodes, given);
         let read = placed.iter().filter_map(|placed| placed.node.reading());
         if let Some(topic) = duplicate(read.map(|reading| &*reading.topic.name)) {
@@ -133,9 +124,6 @@ impl Plan {
             limits: BTreeMap::new(),
             tolerance,
             writers: BTreeMap::new(),
-            ways: BTreeMap::new(),
-            fills: fills::continued(&nodes, old),
-            epoch: 0,
             patience: PATIENCE,
             max_straggler_wait: Duration::MAX,
             warnings: Vec::new(),
@@ -143,11 +131,7 @@ impl Plan {
             renamed_key_types: graph.renamed_key_types.clone(),
         };
         plan.add_outputs(&placed, existing);
-        if !filled.is_empty() {
-            plan.add_fill(&placed, given)?;
-        }
-        plan.epoch = plan.fills.last().map_or(0, |fill| fill.epoch);
-        plan.stages = stages(&mut placed, &plan.fills);
+        plan.stages = stages(&mut placed);
         Ok(plan)
     }
 
@@ -167,61 +151,6 @@ impl Plan {
             let partitions = topic.partitions.unwrap_or(placed.partitions);
             missing.entry(Arc::clone(&topic.name)).or_insert(partitions);
         }
-    }
-
-    fn add_fill(&mut self, placed: &[Placed], given: Given<'_>) -> Result<()> {
-        let Given { old, filled, .. } = given;
-        let formats = old.stages.iter().map(|stage| stage.format);
-        let newest = formats.chain(old.fills.iter().map(|fill| fill.epoch)).max();
-        let nodes = placed.iter().map(|placed| &placed.node);
-        let with_history = nodes.filter(|node| node.wants_history && filled.contains(&node.name));
-        let fill = stored::Fill {
-            epoch: newest.unwrap_or(0) + 1,
-            steps: filled.clone(),
-            with_history: with_history.map(|node| node.name.clone()).collect(),
-            added: fills::added(placed, old),
-        };
-        let route = Route::new(placed, &fill);
-        if let Some((new, older)) = fills::step_that_would_repeat(placed, given, &route) {
-            return Err(Error::Invalid(format!(
-                "the old records for the new step `{new}` would reach step `{older}` a second \
-                 time. Give `{older}` another name, so that it begins empty, or leave out \
-                 `from_history`"
-            )));
-        }
-        if let Some((topic, bystander)) = route.bystander() {
-            return Err(Error::Invalid(format!(
-                "the old records for a new step would pass {topic}, and so reach `{bystander}` \
-                 too. Let the new step read the input through steps of its own, or run the program \
-                 without it first"
-            )));
-        }
-        for source in route.roles.keys().map(|index| &placed[*index]) {
-            if let Some(Reading { topic, .. }) = source.node.reading()
-                && old.has_grown(&topic.name, source.partitions)
-            {
-                self.warnings.push(format!(
-                    "{} has grown, so a new step may get the older records of a key after the \
-                     newer ones. For a table, `versioned` lets the newest win",
-                    topic.name
-                ));
-            }
-        }
-        for (node, reason) in route.blocked {
-            let name = &node.name;
-            if node.wants_history {
-                return Err(Error::Invalid(format!(
-                    "step `{name}` cannot get old events, because {reason}. Let it read the input \
-                     through new steps, or leave out `from_history`"
-                )));
-            }
-            self.warnings.push(format!(
-                "the new step `{name}` gets only the rows that change from now on, because \
-                 {reason}. For all rows, write the table to a topic and read that as a table"
-            ));
-        }
-        self.fills.push(fill);
-        Ok(())
     }
 
     /// The number of partitions that a topic which the app writes has, or is created with.
@@ -390,33 +319,26 @@ impl Plan {
     }
 }
 
-fn stages(placed: &mut [Placed], fills: &[stored::Fill]) -> Vec<Stage> {
+fn stages(placed: &mut [Placed]) -> Vec<Stage> {
     let goes_first = needs::loaded_first(placed);
     ordering::sort_scattered_input(placed);
     let (needs, waits) = needs::propagate(placed, &goes_first);
     let disorders = ordering::disorders(placed);
     let ranks = ordering::ranks(placed, &needs);
     let neighbours = ordering::neighbours(placed, &waits, &goes_first);
-    let routes = Vec::from_iter(
-        fills
-            .iter()
-            .map(|it| (it.epoch, Route::new(placed, it).roles)),
-    );
     let step = |index: usize| PlannedStep {
         node: placed[index].node.clone(),
         partitions: placed[index].partitions,
         last_readers: Vec::new(),
         needs: needs[index],
         goes_first: goes_first[index],
-        fills: (routes.iter())
-            .filter_map(|(epoch, roles)| Some((*epoch, *roles.get(&index)?)))
-            .collect(),
         waits: waits[index],
         disorder: disorders[index].0,
         result_disorder: disorders[index].1,
         rank: ranks[index],
         neighbours: neighbours[index].clone(),
         is_deduplicated: false,
+        is_repeated: false,
     };
     let firsts: BTreeSet<_> = placed.iter().map(|placed| placed.stage).collect();
     Vec::from_iter(firsts.into_iter().map(|it| Stage::new(it, placed, step)))
@@ -428,14 +350,11 @@ impl Stage {
             .filter(|index| placed[*index].stage == first)
             .collect();
         let mut steps: Vec<PlannedStep> = Vec::new();
-        for (index, member) in members.iter().copied().enumerate() {
-            let mut step = step_of(member);
-            for (input, edge) in step.node.inputs.iter_mut().enumerate() {
+        for member in &members {
+            let mut step = step_of(*member);
+            for edge in &mut step.node.inputs {
                 edge.from.node = members.partition_point(|member| *member < edge.from.node);
-                let source = &mut steps[edge.from.node];
-                let readers = &mut source.last_readers;
-                readers.resize(readers.len().max(edge.from.output + 1), None);
-                readers[edge.from.output] = Some((index, input));
+                let source = &steps[edge.from.node];
                 step.is_deduplicated |= source.is_deduplicated || source.node.kind == "deduplicate";
             }
             steps.push(step);
@@ -450,6 +369,20 @@ impl Stage {
                 format!("read.{}", reading.topic.name)
             }
         };
+        Self::of_steps(name, steps)
+    }
+
+    /// The edges of `steps` must be indexes into that list.
+    pub(super) fn of_steps(name: String, mut steps: Vec<PlannedStep>) -> Self {
+        for index in 0..steps.len() {
+            let (earlier, rest) = steps.split_at_mut(index);
+            rest[0].last_readers.clear();
+            for (input, edge) in rest[0].node.inputs.iter().enumerate() {
+                let readers = &mut earlier[edge.from.node].last_readers;
+                readers.resize(readers.len().max(edge.from.output + 1), None);
+                readers[edge.from.output] = Some((index, input));
+            }
+        }
         let sources = steps.iter().filter(|step| step.node.reading().is_some());
         Self {
             name,

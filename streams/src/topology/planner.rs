@@ -10,19 +10,14 @@
 //! If that would part steps that share a state log, their stage gets all its inputs moved.
 //!
 //! A task has one watermark, which never falls. So if a step depends on time, an upgrade joins no
-//! two stages of the stored plan, nor one of them with a stage whose time begins with the history.
+//! two stages of the stored plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_streams_plan::{self as stored, topics};
 
-use super::routes::{Place, Routes};
-use super::sharing::{self, Reader};
-use super::{Edge, Node, Port, Reading, Work, fills};
+use super::{Edge, Node, Port, Reading, Work, fingerprint};
 use crate::topic::TopicSettings;
-
-/// Stands for the stages that an upgrade with history adds. No stage has this name.
-const HISTORY: &str = "";
 
 /// A node whose inputs refer to other placed nodes of the same stage.
 pub(super) struct Placed {
@@ -38,8 +33,6 @@ struct Move {
     topic: String,
     from: Port,
     sink: usize,
-    /// It gets old records, so no other step may read it.
-    is_filled: bool,
 }
 
 impl Move {
@@ -58,8 +51,6 @@ pub(super) struct Given<'a> {
     /// The number of partitions of each topic that exists.
     pub(super) existing: &'a BTreeMap<String, u32>,
     pub(super) old: &'a stored::Plan,
-    /// The new steps that need old records.
-    pub(super) filled: &'a BTreeSet<String>,
 }
 
 struct Planner<'a> {
@@ -69,12 +60,8 @@ struct Planner<'a> {
     detached: BTreeSet<&'a str>,
     placed: Vec<Placed>,
     moves: Vec<Move>,
-    /// Those of the stored plan.
-    routes: Option<Routes<'a>>,
     /// A step depends on the watermark.
     uses_time: bool,
-    /// A new step begins with history.
-    has_history: bool,
 }
 
 pub(super) fn place(nodes: &[Node], given: Given<'_>) -> Vec<Placed> {
@@ -96,16 +83,13 @@ fn attempt<'a>(nodes: &'a [Node], given: Given<'a>, detached: BTreeSet<&'a str>)
         detached,
         placed: Vec::new(),
         moves: Vec::new(),
-        routes: Routes::new(given.old),
         uses_time: nodes.iter().any(|node| node.uses_time),
-        has_history: (nodes.iter()).any(|it| it.wants_history && given.filled.contains(&it.name)),
     };
-    let (mut indexes, mut behind_moves) = (Vec::new(), BTreeMap::new());
+    let mut indexes = Vec::new();
     for (index, node) in nodes.iter().enumerate() {
         let mut node = node.clone();
         for edge in &mut node.inputs {
             edge.from.node = indexes[edge.from.node];
-            edge.from = behind_moves.get(&index).copied().unwrap_or(edge.from);
         }
         let partitions = match node.reading() {
             Some(reading) => given.existing[&*reading.topic.name],
@@ -117,8 +101,7 @@ fn attempt<'a>(nodes: &'a [Node], given: Given<'a>, detached: BTreeSet<&'a str>)
         };
         node.scatters_keys |= node.reading().is_some_and(has_misplaced_keys);
         indexes.push(planner.push(node, partitions));
-        let readers = sharing::readers(nodes, index);
-        behind_moves.extend(planner.keep_moves(&readers, indexes[index]));
+        planner.keep_moves(index, indexes[index]);
     }
     planner.reunite();
     planner
@@ -148,57 +131,26 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Adds the moved topics behind a node that exist already. Steps share such a topic, and a new
-    /// step must not rename it by coming first. Returns the nodes that read one instead of
-    /// `placed`.
-    fn keep_moves(&mut self, readers: &[Reader<'_>], placed: usize) -> Vec<(usize, Port)> {
-        let from = Port {
-            node: placed,
-            output: 0,
-        };
-        let has_topic = |reader: &Reader<'_>| self.had_move(reader.node, reader.side);
-        let shares = |owner: &Reader<'_>, reader: &Reader<'_>| {
-            let (home, topic) = (
-                self.home_of_state(owner.node),
-                self.moved_topic(owner.node, owner.side),
-            );
-            home.is_some()
-                && home == self.home_of_state(reader.node)
-                && self.may_share(reader.node, reader.side, &topic)
-        };
-        let shared = sharing::find(readers, has_topic, shares);
-        let mut behind = Vec::new();
-        if let Some(shared) = shared {
-            let edge = Edge {
-                from,
-                ..shared.typed.edge().clone()
-            };
-            let source = self.keep_move(shared.owner, edge);
-            behind.extend(shared.firsts.into_iter().zip(source.into_iter().cycle()));
-        }
-        for reader in readers.iter().filter(|reader| reader.first.is_none()) {
-            let edge = Edge {
-                from,
-                ..reader.edge().clone()
-            };
-            let is_first =
-                self.placed[placed].node.scatters_keys && self.moved_copies(&edge).next().is_none();
-            if reader.node.inputs.len() == 1 && (is_first || self.had_move(reader.node, 0)) {
-                self.keep_move(reader, edge);
+    /// Adds the repartition topics behind a node of the program that exist already. Operators share
+    /// such a topic, and a new operator must not rename it by coming first.
+    fn keep_moves(&mut self, node: usize, placed: usize) {
+        let results = Port { node, output: 0 };
+        for reader in self.nodes.iter().filter(|reader| reader.is_keyed) {
+            if !matches!(&reader.inputs[..], [only] if only.from == results) {
+                continue;
+            }
+            let mut reader = reader.clone();
+            reader.inputs[0].from.node = placed;
+            let is_first = self.placed[placed].node.scatters_keys
+                && self.moved_copies(&reader.inputs[0]).next().is_none();
+            let topic = self.moved_topic(&reader, 0);
+            if (is_first || self.had_move(&reader, 0))
+                && self.moves.iter().all(|moved| moved.topic != topic)
+                && let Some(partitions) = self.given.existing.get(&topic)
+            {
+                self.add_move(&reader, 0, *partitions);
             }
         }
-        behind
-    }
-
-    fn keep_move(&mut self, reader: &Reader<'_>, edge: Edge) -> Option<Port> {
-        let topic = self.moved_topic(reader.node, reader.side);
-        if self.moves.iter().any(|moved| moved.topic == topic) {
-            return None;
-        }
-        let partitions = *self.given.existing.get(&topic)?;
-        let mut node = reader.node.clone();
-        node.inputs[reader.side] = edge;
-        Some(self.add_move(&node, reader.side, partitions))
     }
 
     /// Whether the stored plan has a moved topic for this input.
@@ -213,8 +165,8 @@ impl<'a> Planner<'a> {
         state.filter(|_| node.is_keyed).map(|state| &*state.stage)
     }
 
-    /// The stage of the stored plan that a stage continues, if its state or its time matters, or
-    /// else [`HISTORY`]. Stages with different homes stay apart.
+    /// The stage of the stored plan that a stage continues, if its state or its time matters.
+    /// Stages with different homes stay apart.
     fn home_of_stage(&self, stage: usize) -> Option<&'a str> {
         let old = self.given.old;
         let members = || self.placed.iter().filter(|placed| placed.stage == stage);
@@ -226,10 +178,8 @@ impl<'a> Planner<'a> {
             (has_state || self.uses_time).then_some(&*stage.name)
         };
         let readings = || members().filter_map(|placed| placed.node.reading());
-        let is_moved = || readings().any(|reading| reading.moved_format.is_some());
         (members().find_map(|placed| self.home_of_state(&placed.node)))
             .or_else(|| readings().find_map(|reading| of_input(&reading.topic.name)))
-            .or_else(|| (self.uses_time && self.has_history && is_moved()).then_some(HISTORY))
     }
 
     /// Joins stages whose steps have their state in one log, as when a join between them is gone.
@@ -358,15 +308,10 @@ impl<'a> Planner<'a> {
             None if self.had_move(node, side) => return None,
             _ => {}
         }
-        let is_filled = self.given.filled.contains(&node.name);
-        if is_filled && !fills::is_lookup(node) {
-            return None;
-        }
         let own = (self.is_by_key(edge, partitions) && !is_detached).then_some(edge.from);
         let shared = self.moved_copies(edge).filter(|port| {
             let source = &self.placed[port.node];
             source.partitions == partitions
-                && !(is_filled && side == 1)
                 && (source.node.reading())
                     .is_some_and(|it| self.may_share(node, side, &it.topic.name))
         });
@@ -377,22 +322,21 @@ impl<'a> Planner<'a> {
         ports.min_by_key(|port| home.is_some() && stage_home(port) != home)
     }
 
-    /// An older step begins to read no older moved topic: it may have seen the events on their way.
-    /// A new one reads none that has come with a fill, because old records may wait in it.
+    /// Whether an operator may read the repartition topic of another. The events that an existing
+    /// topic may hold must not reach an operator that has had them by another way or in a backfill.
     fn may_share(&self, node: &Node, side: usize, topic: &str) -> bool {
         let old = self.given.old;
         if old.input(topic).is_none() {
             return true;
         }
         if self.home_of_state(node).is_none() {
-            return !old.fills.iter().any(|fill| fill.added.contains(topic));
+            return !node.wants_history;
         }
-        let routes = self.routes.as_ref();
-        routes.is_none_or(|it| it.has_link(Place::Topic(topic), Place::Step(&node.name, side)))
+        fingerprint::feeds_directly(old, topic, &node.name, side)
     }
 
     fn moved_copies(&self, edge: &Edge) -> impl Iterator<Item = Port> {
-        let is_copy = |moved: &&Move| moved.from == edge.from && !moved.is_filled;
+        let is_copy = |moved: &&Move| moved.from == edge.from;
         self.moves.iter().filter(is_copy).map(Move::source)
     }
 
@@ -468,7 +412,6 @@ impl<'a> Planner<'a> {
             topic: name,
             from: edge.from,
             sink,
-            is_filled: self.given.filled.contains(&reader.name),
         });
 
         let reading = Reading {

@@ -11,7 +11,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::runtime::deployment::DELETE_RETENTION;
+use crate::runtime::written_topics::DELETE_RETENTION;
 
 /// More than a checkpoint may lag when it is opened, so that its store has time to catch up.
 pub(super) const MAX_LAG: Duration = Duration::from_secs(DELETE_RETENTION.as_secs() / 4 * 3);

@@ -13,6 +13,7 @@ mod slot;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -351,6 +352,10 @@ impl Worker {
         let now = self.now();
         if now.elapsed < self.next_tick {
             return Ok(());
+        }
+        // A takeover waits for these commits, whatever their interval.
+        if self.session.is_draining.load(Ordering::Relaxed) {
+            self.next_commit = now.elapsed;
         }
         let slots = &mut self.slots.by_task;
         for slot in slots.values_mut() {

@@ -3,7 +3,7 @@
 mod probes;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
@@ -30,11 +30,8 @@ const LINGER: Duration = Duration::from_secs(30);
 /// The state log is read in every phase but the last, and the inputs only in the last.
 enum Phase {
     Standby,
-    /// With whether it waits for a copy of another program.
-    Locating(Lookup<Handover>, Arc<AtomicBool>),
-    Restoring {
-        end: u64,
-    },
+    Locating(Lookup<Handover>),
+    Restoring { end: u64 },
     Running(Box<Task>),
 }
 
@@ -127,9 +124,8 @@ impl Slot {
     }
 
     pub(super) fn start(&mut self) {
-        let waits = Arc::new(AtomicBool::new(false));
-        let handover = lookup::handover(Arc::clone(&self.session), self.id, Arc::clone(&waits));
-        self.phase = Phase::Locating(Lookup::spawn(handover), waits);
+        let handover = lookup::handover(Arc::clone(&self.session), self.id);
+        self.phase = Phase::Locating(Lookup::spawn(handover));
     }
 
     /// Drops the task, and follows its state log.
@@ -281,7 +277,7 @@ impl Slot {
         } else if self.following.lag(now.elapsed) > MAX_LAG {
             self.rebuild("is many hours behind that log", consumer, now)?;
         }
-        if let Phase::Locating(lookup, _) = &mut self.phase
+        if let Phase::Locating(lookup) = &mut self.phase
             && let Some(handover) = lookup.answer()
         {
             let Handover {
@@ -292,12 +288,7 @@ impl Slot {
             self.input_ends = input_ends;
             (self.committed, self.phase) = (progress, Phase::Restoring { end: state_end });
         }
-        let is_committed = |epoch| self.committed.iter().all(|input| input.epoch >= epoch);
-        if match &self.phase {
-            Phase::Restoring { end } => self.store.has_reached(*end),
-            Phase::Running(task) => task.fill().is_some_and(is_committed),
-            _ => false,
-        } {
+        if matches!(self.phase, Phase::Restoring { end } if self.store.has_reached(end)) {
             self.open(consumer).await?;
         }
         if self.is_wanted_as_standby || !matches!(self.phase, Phase::Standby) {
@@ -338,7 +329,7 @@ impl Slot {
         task.end_at(drains, |topic| {
             board.ends.get(&partition_of(topic, partition)).copied()
         });
-        let is_filling = task.fill().is_some();
+        task.set_paused(self.session.is_draining.load(Ordering::Relaxed));
         for input in &mut task.inputs {
             let logs = board.writers.get(&*input.topic).into_iter().flatten();
             let published =
@@ -346,7 +337,7 @@ impl Slot {
             if let Some(published) = published.reduce(Published::lowest) {
                 input.writers_reached(published);
             }
-            if input.has_ended() && !is_filling {
+            if input.has_ended() {
                 board.unread.remove(&partition_of(&input.topic, partition));
             }
         }
@@ -384,9 +375,6 @@ impl Slot {
                 status.lag = lag(&mut self.committed.iter().map(|it| it.offset));
             }
             status.restore_records_left = Some(left);
-        }
-        if matches!(&self.phase, Phase::Locating(_, waits) if waits.load(Ordering::Relaxed)) {
-            notes.push("it waits for the last commit of a copy of another program".to_owned());
         }
         let mut board = self.session.instance.board();
         board.behind.extend(

@@ -134,8 +134,11 @@ impl Input {
         if self.is_moved() || self.following.is_final {
             return;
         }
-        self.following.frontier = self.following.frontier.max(others.frontier);
         self.following.is_final = is_final;
+        if self.has_more_after_end {
+            return;
+        }
+        self.following.frontier = self.following.frontier.max(others.frontier);
         if let Timing::Partition(time) = &mut self.timing
             && (closes_windows || time.may_idle())
         {
@@ -210,7 +213,7 @@ impl Input {
     pub(crate) fn progress(&self, task_watermark: Time) -> Progress {
         let mut progress = Progress {
             task_watermark,
-            ..Progress::start(self.position, self.opened_at.epoch)
+            ..Progress::start(self.position)
         };
         match &self.timing {
             Timing::Partition(time) => {

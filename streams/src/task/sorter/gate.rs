@@ -102,7 +102,7 @@ fn bound(pass: &Pass<'_>) -> Position {
 }
 
 /// Keeps the bounds of the next operators below what waits at this position.
-pub(super) fn hold_before(pass: &mut Pass<'_>, position: Position) {
+fn hold_before(pass: &mut Pass<'_>, position: Position) {
     let own_watermark = Time::from_millis(position.time_ms) - lag(pass);
     pass.hold_at(Mark {
         // A watermark says that the timers of its own time have fired.
@@ -197,7 +197,7 @@ impl Gate {
         first: &First<'_>,
     ) -> Option<Decision> {
         let waits = pass.step().waits;
-        if !waits.sorts() || pass.fill.is_some() {
+        if !waits.sorts() {
             if first.is_held && (pass.events_left == 0 || pass.occasion != Occasion::Chunk) {
                 pass.is_cut_short = true;
                 pass.hold();
@@ -245,8 +245,7 @@ impl Gate {
             position < self.released.key.position
         };
         let is_due = position < bound || is_due_anyway;
-        // A backfill does not run all the operators that would need the timer's results.
-        (is_due && pass.fill.is_none()).then_some((time, position))
+        is_due.then_some((time, position))
     }
 
     fn fire(

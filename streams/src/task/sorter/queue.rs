@@ -7,7 +7,7 @@ use std::collections::{BinaryHeap, VecDeque};
 use highwater_streams_plan::held::{HeldEvent, SortKey};
 
 use super::block::{Blocks, Sources, StoredBlock};
-use super::gate::{First, Gate, hold_before};
+use super::gate::{First, Gate};
 use crate::error::Result;
 use crate::metadata::Carried;
 use crate::task::chunk::Arrival;
@@ -124,7 +124,7 @@ impl<K: Key, V: Stored> Queue<K, V> {
                 };
             }
         }
-        if waits.sorts() && pass.fill.is_none() {
+        if waits.sorts() {
             events.sort_by(|one, other| one.order.cmp(&other.order));
         }
         self.arrived = events.into();
@@ -151,7 +151,6 @@ impl<K: Key, V: Stored> Queue<K, V> {
         while let Some(run) = self.runs.peek()
             && run.events.is_empty()
             && gate.may_be_due(pass, run.first.position)
-            && pass.fill.is_none()
         {
             let mut run = self.runs.pop().expect("the heap has a first run");
             self.load(pass, &mut run, gate.opened_at())?;
@@ -184,10 +183,10 @@ impl<K: Key, V: Stored> Queue<K, V> {
         Ok(())
     }
 
-    /// Whether the first event is one that has waited. A backfill leaves those where they are.
+    /// Whether the first event is one that has waited.
     #[inline]
     fn first_run(&self, pass: &Pass<'_>) -> Option<&Run<K, V>> {
-        let run = self.runs.peek().filter(|_| pass.fill.is_none())?;
+        let run = self.runs.peek()?;
         let arrived = self.arrived.front().filter(|_| pass.step().waits.sorts());
         Some(run).filter(|run| arrived.is_none_or(|event| *run.first() <= event.order))
     }
@@ -249,9 +248,6 @@ impl<K: Key, V: Stored> Queue<K, V> {
 
     /// Holds the events of this pass that were not released.
     pub(super) fn keep_rest(&mut self, pass: &mut Pass<'_>) {
-        if let Some(run) = self.runs.peek().filter(|_| pass.fill.is_some()) {
-            hold_before(pass, run.first().position);
-        }
         if self.arrived.is_empty() {
             return;
         }

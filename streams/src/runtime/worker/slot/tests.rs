@@ -33,7 +33,11 @@ impl Standby {
             ..Settings::new("app")
         };
         let instance = Instance::new(&client, settings, app.take_graph(), Until::Stopped);
-        let deployment = Arc::new(Deployment::new(&instance, None).await.unwrap());
+        let deployment = Arc::new(
+            crate::runtime::deploying::deploy_for_test(&instance)
+                .await
+                .unwrap(),
+        );
         let member = session::join(&instance, &deployment).unwrap();
         let session = Session::new(&instance, &deployment, &member);
         let (stores, host) = (Stores::open(&instance).await.unwrap(), Host::new(None));
@@ -116,7 +120,7 @@ async fn a_standby_of_a_quiet_log_keeps_its_state() {
 #[tokio::test]
 async fn a_task_that_has_run_without_a_change_keeps_its_state_as_a_standby() {
     let mut standby = Standby::new().await;
-    standby.slot.committed = vec![Progress::start(0, standby.slot.session.plan().epoch)];
+    standby.slot.committed = vec![Progress::start(0)];
     standby.slot.open(&mut standby.consumer).await.unwrap();
     standby.tick(TOO_LATE).await;
     standby.slot.stand_by(&mut standby.consumer).await.unwrap();
@@ -128,7 +132,7 @@ async fn a_task_that_has_run_without_a_change_keeps_its_state_as_a_standby() {
 async fn the_lag_of_a_restoring_task_grows_with_its_input() {
     let mut standby = Standby::new().await;
     let session = Arc::clone(&standby.slot.session);
-    standby.slot.committed = vec![Progress::start(0, session.plan().epoch)];
+    standby.slot.committed = vec![Progress::start(0)];
     standby.slot.phase = Phase::Restoring { end: u64::MAX };
     let producer = session.instance.producer().build().unwrap();
     let sent = producer.send(Record::to("in").key("k").value("1")).await;

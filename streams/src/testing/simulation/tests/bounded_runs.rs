@@ -68,7 +68,9 @@ fn a_task_that_opens_again_in_its_run_releases_no_change_behind_its_watermark() 
     driver.input(&busy).send(1, 0, at("10:05"));
     driver.run(|simulation| {
         let first = &mut simulation.tasks[0].task;
-        first.end_at(true, |topic| (**topic == *"empty").then_some(0));
+        first.end_at(true, |topic| {
+            (**topic == *"empty").then_some(crate::task::End::of_log(0))
+        });
         simulation.settle()?;
         simulation.now.wall = simulation.now.wall + 2 * minute;
         simulation.crash()

@@ -17,11 +17,14 @@ use crate::error::Result;
 use crate::host::Host;
 use crate::runtime::Disk;
 use crate::state::{Landmark, Store};
-use crate::task::{Announce, Commit, Progress, TaskId, Worked};
+use crate::task::{Announce, Commit, End, Progress, TaskId, TopicWriter, Worked, read_records};
 use crate::testing::simulation::{SimulatedTask, Simulation, Topics};
-use crate::time::Now;
-use crate::topology::Plan;
+use crate::time::{Now, Position};
+use crate::topology::{Backfill, Plan};
 use crate::{Backend, TestDriver};
+
+/// By topic and partition.
+type Committed = BTreeMap<(Arc<str>, u32), Progress>;
 
 pub(super) struct Disturber {
     pub(super) chance: StdRng,
@@ -60,7 +63,7 @@ impl Disturber {
         simulation: &mut Simulation,
         driver: &TestDriver,
     ) -> Result<()> {
-        let mut committed = BTreeMap::new();
+        let mut committed = Committed::new();
         for it in std::mem::take(&mut simulation.tasks) {
             let places =
                 (it.task.inputs.iter()).map(|input| (input.topic.clone(), it.id.partition));
@@ -74,20 +77,34 @@ impl Disturber {
         let mut sizes = driver.topics();
         sizes.extend(self.outputs.clone());
         let mut plan = Plan::new("app", &driver.graph, &sizes, &self.stored, driver.tolerance)?;
-        (self.stored, plan.patience) = (plan.succeed(&self.stored)?, Duration::ZERO);
+        let old = std::mem::take(&mut self.stored);
+        self.stored = plan.succeed(&old)?;
+        let backfill = Backfill::find(&mut plan, &old)?;
+        plan.patience = Duration::ZERO;
         plan.max_straggler_wait = Duration::ZERO;
         let outputs = plan.outputs.iter();
         (self.outputs).extend(outputs.map(|(topic, size)| (topic.to_string(), *size)));
 
-        let (plan, host) = (
-            Arc::new(plan),
-            Host::new(Some(self.runtime.handle().clone())),
-        );
+        if let Some(backfill) = backfill {
+            self.backfill(simulation, &backfill, (&plan, &old), &committed)?;
+        }
+        self.open_tasks(simulation, plan, &committed)
+    }
+
+    fn open_tasks(
+        &self,
+        simulation: &mut Simulation,
+        plan: Plan,
+        committed: &Committed,
+    ) -> Result<()> {
+        let plan = Arc::new(plan);
+        let host = Host::new(Some(self.runtime.handle().clone()));
+        simulation.tasks.clear();
         for id in plan.tasks() {
             let progress = plan.stages[id.stage].topics_of(id.partition).map(|topic| {
                 let at = committed.get(&(Arc::clone(topic), id.partition));
                 let at = at.and_then(|at| Progress::parse(at.offset, &at.metadata()));
-                at.unwrap_or(Progress::start(0, plan.epoch))
+                at.unwrap_or(Progress::start(0))
             });
             let state = (
                 self.restore(&plan, id, &simulation.topics)?,
@@ -97,6 +114,60 @@ impl Disturber {
             simulation.tasks.push(task);
         }
         simulation.plan = plan;
+        Ok(())
+    }
+
+    /// Runs a backfill up to the committed offsets, and copies its state.
+    fn backfill(
+        &mut self,
+        simulation: &mut Simulation,
+        backfill: &Backfill,
+        (plan, old): (&Plan, &stored::Plan),
+        committed: &Committed,
+    ) -> Result<()> {
+        let mut ends = BTreeMap::new();
+        let mut unread = Position::MAX;
+        for (topic, source) in plan.input_sources() {
+            for partition in 0..source.partitions {
+                let place = (Arc::from(topic), partition);
+                let progress = committed.get(&place).copied().unwrap_or(Progress::start(0));
+                let offset = progress.offset;
+                let has_more = offset < simulation.topics.end(&place.0, partition);
+                if has_more {
+                    unread = unread.min(source.position_of(partition, &progress));
+                }
+                ends.insert(place, End { offset, has_more });
+            }
+        }
+        let stages = plan.stages.iter().enumerate();
+        let changelogs = stages
+            .filter_map(|(index, stage)| Some((plan.state_topic(index)?.to_string(), stage.tasks)));
+        let scratch = backfill.plan(plan, &changelogs.collect(), unread);
+        self.open_tasks(simulation, scratch, &Committed::new())?;
+        for it in &mut simulation.tasks {
+            let end_of = |topic: &Arc<str>| ends.get(&(Arc::clone(topic), it.id.partition));
+            it.task.end_at(false, |topic| end_of(topic).copied());
+        }
+        while simulation.end_complete_inputs(false) | self.turn(simulation, true)? {}
+        for transfer in backfill.transfers(plan, old) {
+            for partition in 0..transfer.partitions {
+                let mut writer = TopicWriter::new(plan, &transfer.to);
+                for (_, batch) in simulation.topics.log(&transfer.from, partition) {
+                    read_records(&transfer.from, batch.clone(), |record| {
+                        let key = record.key.as_deref();
+                        if transfer.copying(key.unwrap()).is_some() {
+                            let value = record.value.as_deref();
+                            let now = simulation.now.wall;
+                            writer.write(partition, now, key, value, &[]).unwrap();
+                        }
+                        Ok(())
+                    })?;
+                }
+                for batch in writer.take() {
+                    simulation.topics.append(batch);
+                }
+            }
+        }
         Ok(())
     }
 
@@ -167,10 +238,7 @@ impl Disturber {
             if is_gentle || self.chance.random_ratio(3, 4) {
                 is_busy |= self.end_commit(it, topics)?;
             }
-            let is_filled = |epoch| it.committed.iter().all(|input| input.epoch >= epoch);
-            if it.task.fill().is_some_and(is_filled) {
-                it.reopen(plan, now)?;
-            } else if !is_gentle && self.crashes && self.chance.random_ratio(1, 8) {
+            if !is_gentle && self.crashes && self.chance.random_ratio(1, 8) {
                 self.crash(it, plan, topics, now)?;
             }
             if is_gentle || self.chance.random() {

@@ -106,7 +106,7 @@ impl Program {
         last.to(&topic("results"));
         program.table(last).to(&topic("table"));
         program.by_clock(last).to(&topic("sums"));
-        // A panic takes a record from all steps of its stage, but not from a later fill.
+        // A panic takes a record from all steps of its stage, but not from a later backfill.
         let input = input.filter(|value| !is_poison(*value));
         let totals = [program.total(&input), program.total(last)];
         if is_upgraded {

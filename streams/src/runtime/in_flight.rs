@@ -1,0 +1,77 @@
+//! Finds the events that are on their way in repartition topics.
+//!
+//! A takeover lets the running instances process those. An app that was stopped or has crashed
+//! leaves them to the next program, which may be the correction that can process them at all.
+
+use highwater_client::{GroupCommits, Reason};
+use highwater_streams_plan::{self as stored, Input};
+
+use super::draft::{Draft, Survey};
+use super::{Instance, leftovers};
+use crate::error::{Error, Result};
+use crate::steps::moved;
+use crate::topology::Route;
+
+pub(super) async fn has_any(
+    instance: &Instance,
+    plan: &stored::Plan,
+    commits: &GroupCommits,
+) -> Result<bool> {
+    for input in repartition_topics(plan) {
+        if has_events(instance, input, commits).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The error if the new plan would lose or repeat such events.
+pub(super) async fn refusal(
+    instance: &Instance,
+    draft: &Draft,
+    survey: &Survey,
+) -> Result<Option<Error>> {
+    for input in repartition_topics(&draft.old) {
+        if let Some(conflict) = conflict(draft, input)
+            && has_events(instance, input, &survey.commits).await?
+        {
+            return Ok(Some(Error::Incompatible(format!(
+                "{} has unprocessed events, and this program {conflict}. Start the program that \
+                 ran last and then this one beside it, so that those events are processed first. \
+                 Or convert another type with `state_from`, or go back to a savepoint with \
+                 `highwater app restore`",
+                input.topic
+            ))));
+        }
+    }
+    Ok(None)
+}
+
+fn repartition_topics(plan: &stored::Plan) -> impl Iterator<Item = &Input> {
+    let inputs = plan.stages.iter().flat_map(|stage| &stage.inputs);
+    inputs.filter(|input| input.moved_format.is_some())
+}
+
+/// Why the new plan cannot go on with the events in a repartition topic of the stored plan.
+fn conflict(draft: &Draft, input: &Input) -> Option<String> {
+    let topic = &input.topic;
+    if !draft.plan.can_read(topic, input.moved_format?) {
+        return Some("no longer reads it or expects another type".to_owned());
+    }
+    if let Some(operator) = draft.plan.new_sorter(topic, &draft.old) {
+        return Some(format!("gives `{operator}` behind it `in_time_order`"));
+    }
+    Route::of(&draft.old, topic)?.conflict_with(&Route::of(&draft.stored, topic)?)
+}
+
+async fn has_events(instance: &Instance, input: &Input, commits: &GroupCommits) -> Result<bool> {
+    let topic = &input.topic;
+    let admin = instance.client.admin();
+    for partition in 0..input.partitions {
+        match admin.await_transactions(topic, partition).await {
+            Err(error) if error.reason() == Reason::UnknownTopicOrPartition => return Ok(false),
+            ended => ended?,
+        }
+    }
+    leftovers::has_unread(instance, commits, topic, input.partitions, moved::is_event).await
+}
