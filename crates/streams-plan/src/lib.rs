@@ -18,17 +18,14 @@ pub mod order;
 mod past;
 pub mod pattern;
 pub mod progress;
-mod reread;
+pub mod retry;
 pub mod state_log;
 pub mod takeover;
 mod version;
-mod way;
 
 pub use deletes::{expired_deletes_cause, first_read_key};
 pub use halt::HALT_KEY;
-pub use reread::RereadRange;
 pub use version::{UNFINISHED, VERSION};
-pub use way::Way;
 
 /// The names of the topics that an app creates.
 pub mod topics {
@@ -50,6 +47,19 @@ pub mod topics {
     /// Records that could not be processed. Created when first needed.
     pub fn dead(app: &str) -> String {
         format!("{app}-dead")
+    }
+
+    /// The records that a replay gives the app again, in place of an input or a repartition topic.
+    /// The first replay of such a record creates it.
+    pub fn retry(app: &str, input: &str) -> String {
+        format!("{app}-retry.{input}")
+    }
+
+    /// The app and the input that a name of [`retry`] stands for.
+    pub fn parse_retry(name: &str) -> Option<(&str, &str)> {
+        // The name of an app has no dot.
+        let (first, input) = name.split_once('.')?;
+        Some((first.strip_suffix("-retry")?, input))
     }
 
     /// The changelog of a stage's state.
@@ -96,19 +106,21 @@ pub mod headers {
     /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB
     /// and fits beside the record.
     pub const JSON: &str = "highwater.app.json";
-    /// For a dead record of a moved topic, the [`Way`](crate::Way) of its event as JSON.
-    pub const WAY: &str = "highwater.app.way";
-    /// On a dead record whose event has passed a `deduplicate`, which would drop a copy of it.
-    pub const DEDUPLICATED: &str = "highwater.app.deduplicated";
-    /// On a dead record for whose event a step has returned an error before any `deduplicate`.
-    /// Older records have neither this nor [`DEDUPLICATED`].
-    pub const NOT_DEDUPLICATED: &str = "highwater.app.not-deduplicated";
-    /// On a dead record that has caused a panic, if an earlier operator or another branch may have
-    /// kept it in its state or its output.
+    /// For a dead record of a moved topic, its [`Placement`](crate::retry::Placement) as JSON.
+    pub const PLACEMENT: &str = "highwater.app.way";
+    /// On a dead letter, the [destinations](crate::retry) that have missed its record, as a JSON
+    /// array. Older letters name none.
+    pub const MISSED: &str = "highwater.app.missed";
+    /// On a dead letter that must not be replayed, a destination that would get its record twice.
     pub const KEPT: &str = "highwater.app.kept";
+    /// What release 0.1 has written in place of [`KEPT`], for a failure after `deduplicate`.
+    pub const DEDUPLICATED: &str = "highwater.app.deduplicated";
+    /// On the dead letter of a retried record, the offset of the letter that was replayed.
+    pub const RETRY_OF: &str = "highwater.app.retry-of";
     /// `msgpack` on a late event that JSON cannot hold: its value is MessagePack.
     pub const ENCODING: &str = "highwater.app.encoding";
-    /// On a record that a replay has sent back. Its value is `OFFSET@TIMESTAMP` of the original.
+    /// On a record of a retry topic, a [`Retry`](crate::retry::Retry) as JSON. The copies that
+    /// release 0.1 has appended to inputs have another value.
     pub const REPLAYED: &str = "highwater.app.replayed";
     /// On a record of a moved topic: `TOPIC/PARTITION/OFFSET` of the record that it stems from.
     pub const PLACE: &str = "highwater.app.place";
@@ -196,9 +208,9 @@ pub struct Plan {
     /// `None` after a rollback to that program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_operators: Option<BTreeSet<String>>,
-    /// What the last reset, and each restore since, has made the app read again.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub rereads: Vec<RereadRange>,
+    /// By input, what a retried record would do. Empty if the library reads no retry topics.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub destinations: BTreeMap<String, retry::Destinations>,
 }
 
 /// A backfill that the tasks of release 0.1 make by themselves. Later releases begin an unfinished
@@ -223,14 +235,6 @@ impl Plan {
             .iter()
             .flat_map(|stage| &stage.inputs)
             .find(|input| input.topic == topic)
-    }
-
-    /// Whether a record of this input replaces the earlier ones of its key: the input is a table,
-    /// or its stage makes one with `latest`.
-    pub fn keeps_last_value(&self, topic: &str) -> bool {
-        let mut readers = self.readers(topic);
-        self.everywhere.contains(topic)
-            || readers.any(|(stage, input)| input.is_table || self.has_latest(stage))
     }
 
     /// Whether a later stage keeps the last value of events that come from this input. They may
@@ -277,6 +281,9 @@ pub struct Stage {
     pub format: u64,
     /// What it reads.
     pub inputs: Vec<Input>,
+    /// The retry topics of those inputs that have one, with their numbers of partitions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub retries: BTreeMap<String, u32>,
     /// The names of its steps, in order.
     pub steps: Vec<String>,
     /// The kinds of its steps, such as `key_by`, in the same order. Empty in a plan of 0.1.1.
@@ -336,9 +343,9 @@ pub struct Input {
     pub partitions: u32,
     /// For a moved topic, the format of its values.
     pub moved_format: Option<u32>,
-    /// For a moved topic, the steps around it. `None` in a plan of 0.1.1.
+    /// For a moved topic, where it stands among the stateless operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub way: Option<Way>,
+    pub placement: Option<retry::Placement>,
     /// The offsets that the program has chosen to begin at, by partition. See [`Input::start`].
     pub starts: Vec<u64>,
     /// The first of the partitions that were added after the app had committed offsets of it.

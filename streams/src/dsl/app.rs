@@ -112,8 +112,7 @@ impl App {
 
     /// How many of 1,000 consecutive records of a partition may go to the dead topic. One more ends
     /// the app, because the program is then probably wrong. 500 unless set; 1,000 is no limit.
-    /// Null values that a stream cannot read do not count, nor do records with the header
-    /// `highwater.app.replayed`.
+    /// Null values that a stream cannot read do not count, nor do replayed records.
     pub fn max_dead_per_thousand(mut self, records: usize) -> Self {
         self.settings.tolerance.max_dead_per_thousand = records;
         self

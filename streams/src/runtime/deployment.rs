@@ -9,7 +9,7 @@ use highwater_streams_plan::{self as stored, topics};
 use super::backfill::BackfillRun;
 use super::expired_deletes::FirstReads;
 use super::young_tables::UnreadTable;
-use super::{Instance, published};
+use super::{Instance, published, retries};
 use crate::error::Result;
 use crate::topology::Plan;
 
@@ -65,14 +65,16 @@ impl Deployment {
     }
 }
 
-/// The inputs, and the topics with their watermarks.
+/// The inputs, the topics with their watermarks, and the retry topics.
 fn found_topics(instance: &Instance, plan: &Plan, existing: &Catalog) -> BTreeSet<String> {
     let graph = &instance.graph;
     let inputs = graph
         .inputs()
         .flat_map(|it| graph.matching(&it.name, existing));
     let all = inputs.chain(published::of_inputs(plan, existing));
-    all.cloned().collect()
+    all.chain(retries::existing(plan, existing))
+        .cloned()
+        .collect()
 }
 
 pub(super) async fn catalog(admin: &Admin) -> Result<Catalog> {

@@ -13,7 +13,7 @@ use super::expired_deletes::note_first_reads;
 use super::plan_topic::Reading;
 use super::written_topics::{create_topics, describe, drop_watermarks};
 use super::young_tables::{self, UnreadTable};
-use super::{Instance, leftovers, misplaced, published, rereads, set_aside};
+use super::{Instance, leftovers, misplaced, published, retries, set_aside};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::topic::{Clock, pattern};
@@ -75,6 +75,7 @@ impl Draft {
         let app = &instance.settings.name;
         let tolerance = instance.settings.tolerance;
         let mut plan = Plan::new(app, &instance.graph, &sizes(existing), &old, tolerance)?;
+        retries::attach(&mut plan, existing);
         let mut stored = plan.succeed(&old)?;
         stored.program = instance.graph.program_hash();
         let exists = |input: &stored::Input| existing.contains_key(&input.topic);
@@ -109,7 +110,7 @@ impl Draft {
         } = survey;
         leftovers::check(instance, [&self.old, &self.stored], existing, commits).await?;
         let plans = (&self.old, &mut self.stored);
-        locate_inputs(instance, &mut self.plan, plans, existing, commits).await?;
+        locate_inputs(instance, &self.plan, plans, existing, commits).await?;
         if misplaced::sample(instance, &self.plan, [&self.old, &self.stored], commits).await? {
             return Ok(false);
         }
@@ -131,6 +132,7 @@ impl Draft {
         let admin = instance.client.admin();
         self.written =
             create_topics(&admin, &mut self.plan, &self.stored, &survey.existing).await?;
+        retries::note_destinations(instance, &mut self.plan, &mut self.stored);
         notify_readers(&self.plan, &survey.existing).await;
         Ok(())
     }
@@ -196,10 +198,10 @@ fn note_unfinished_fills(old: &mut stored::Plan, commits: &GroupCommits) {
     }
 }
 
-/// Notes in the new plan where the app begins in each input, and what it reads a second time.
+/// Notes in the new plan where the app begins in each input.
 async fn locate_inputs(
     instance: &Instance,
-    plan: &mut Plan,
+    plan: &Plan,
     (old, new): (&stored::Plan, &mut stored::Plan),
     existing: &Catalog,
     commits: &GroupCommits,
@@ -213,10 +215,6 @@ async fn locate_inputs(
             input.former_watermarks_ms = task_watermarks(commits, &input.topic);
         }
     }
-    if old.stages.is_empty() {
-        new.rereads = rereads::after_reset(instance, new, existing, commits).await?;
-    }
-    plan.rereads.clone_from(&new.rereads);
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use highwater_client::{GroupCommits, Reason};
 use highwater_streams_plan::{self as stored, Input};
 
 use super::draft::{Draft, Survey};
-use super::{Instance, leftovers};
+use super::{Instance, leftovers, retries};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::topology::Route;
@@ -73,5 +73,8 @@ async fn has_events(instance: &Instance, input: &Input, commits: &GroupCommits) 
             ended => ended?,
         }
     }
-    leftovers::has_unread(instance, commits, topic, input.partitions, moved::is_event).await
+    Ok(
+        leftovers::has_unread(instance, commits, topic, input.partitions, moved::is_event).await?
+            || retries::has_unread(instance, commits, topic).await?,
+    )
 }

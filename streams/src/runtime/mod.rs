@@ -29,7 +29,7 @@ mod plan_topic;
 mod plan_watch;
 mod published;
 mod reader;
-mod rereads;
+mod retries;
 mod running;
 mod session;
 mod set_aside;

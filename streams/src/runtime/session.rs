@@ -187,6 +187,7 @@ pub(super) fn join(instance: &Instance, deployment: &Deployment) -> Result<Group
             .inputs
             .iter()
             .map(|input| input.topic.clone())
+            .chain(stage.retries.keys().cloned())
             .collect(),
         format: stage.format,
         keeps_state: stage.state_topic.is_some(),

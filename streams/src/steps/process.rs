@@ -264,7 +264,7 @@ impl<K: Key, V: Value + Stored, P: Process<K, V>> Processor<K, V, P> {
             match self.sorter.next_or_timer(pass, due)? {
                 Some(Next::Event(event)) => {
                     let mut watermark = pass.own_watermark(&event);
-                    pass.check_not_ended(event.time, watermark)?;
+                    pass.check_not_ended(&event, watermark)?;
                     if event.order.position.by_clock {
                         watermark = pass.closed();
                     }

@@ -160,7 +160,7 @@ impl<K: Key, V: Value + Stored, R: Value + Stored, W: Value> Step for AsOf<K, V,
         self.old_events.move_to(pass, &mut events)?;
         let changes = pass.take::<K, Option<R>>(1);
         for change in &changes {
-            pass.check_not_ended(change.time, pass.own_watermark(change))?;
+            pass.check_not_ended(change, pass.own_watermark(change))?;
         }
         self.sorter.admit_both(pass, events, changes)?;
         let mut out = Vec::new();

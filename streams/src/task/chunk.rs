@@ -4,6 +4,7 @@ use std::any::Any;
 
 use highwater_proto::batch::Record;
 
+use super::retries::retry_header;
 use crate::Time;
 use crate::metadata::Carried;
 use crate::time::{AT_ONCE, OrderKey, order_at};
@@ -18,6 +19,8 @@ pub(super) struct Chunk {
     /// The places and headers of events that do not have those of their records.
     carried: Vec<Carried>,
     has_headers: bool,
+    /// `None` in an app without retry topics, which need not look at any headers for this.
+    has_retried: Option<bool>,
 }
 
 /// A record of the chunk. It is kept in case its event turns out late or fails.
@@ -53,10 +56,20 @@ impl Origin {
 
 #[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]
 impl Chunk {
+    pub(super) fn new(has_retry_topics: bool) -> Self {
+        Self {
+            has_retried: has_retry_topics.then_some(false),
+            ..Self::default()
+        }
+    }
+
     #[inline]
     pub(super) fn add(&mut self, arrival: Arrival) -> Origin {
         let record = self.arrivals.len() as u32;
         self.has_headers |= !arrival.record.headers.is_empty();
+        if self.has_retried == Some(false) && retry_header(&arrival.record).is_some() {
+            self.has_retried = Some(true);
+        }
         self.arrivals.push(arrival);
         Origin {
             record,
@@ -87,7 +100,13 @@ impl Chunk {
         !self.has_headers && self.carried.is_empty()
     }
 
+    /// Whether an event stems from a retried record.
+    pub(super) fn has_retried(&self) -> bool {
+        self.has_retried == Some(true)
+    }
+
     pub(super) fn clear(&mut self) {
+        self.has_retried = self.has_retried.and(Some(false));
         self.arrivals.clear();
         self.carried.clear();
         self.has_headers = false;

@@ -1,16 +1,20 @@
 //! What a task's steps produce besides events: records, counts, and late and dead letters.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_proto::batch::{Header, NewRecord, Record};
-use highwater_streams_plan::{headers, topics};
+use highwater_streams_plan::headers;
 
+use super::TaskId;
 use super::chunk::Arrival;
+use super::dead_letters::{DeadLetters, Loss};
+use super::failures::is_dropped_at;
 use super::input::{Input, NULL_VALUE};
 use super::outbox::Outbox;
+use super::retries::retry_header;
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::topology::Plan;
@@ -18,14 +22,10 @@ use crate::{LateReason, OnUnreadable, Time};
 
 /// The number of consecutive offsets in which dead records are counted.
 const POISON_SPAN: u64 = 1000;
-/// How many committed dead letters of panics a task remembers.
-const REMEMBERED_LETTERS: usize = 1000;
 /// An error may quote a whole record.
 const MAX_REASON_BYTES: usize = 1000;
 /// How much of a key an error quotes.
 const SHOWN_KEY_BYTES: usize = 100;
-/// The JSON of a moved record is only for reading, and must leave room for the record.
-const MAX_JSON_BYTES: usize = 64 << 10;
 
 /// Which failed records an app goes on after.
 #[derive(Clone, Copy)]
@@ -71,38 +71,18 @@ impl Counts {
 pub(crate) struct Quarantine {
     /// The records that made a step panic, by input and offset.
     pub(super) panics: BTreeMap<(usize, u64), Panic>,
-    /// The last of them whose dead letters are committed. Another branch may still hold the record,
-    /// and needs no second letter if it panics too.
-    with_letter: VecDeque<(usize, u64)>,
     /// The offsets that count towards the limit, by topic.
     recently_dead: BTreeMap<String, BTreeSet<u64>>,
 }
 
+#[derive(Default)]
 pub(super) struct Panic {
-    /// The indexes of the operators that have panicked, since each branch may have one.
-    pub(super) failed_steps: BTreeSet<usize>,
-    /// The name of the first of them.
-    step: String,
-    cause: String,
-    /// It was dropped since the last rollback.
-    is_skipped: bool,
-    /// That has written a dead letter.
-    has_letter: bool,
+    /// By the index of each operator that has panicked, the cause. Each branch may have one.
+    pub(super) causes: BTreeMap<usize, String>,
+    /// Where the record was dropped since the last rollback. Each place has a dead letter.
+    losses: BTreeSet<Loss>,
     /// A commit of that is on its way.
     is_sealed: bool,
-}
-
-impl Panic {
-    pub(super) fn new(step: &str, cause: String) -> Self {
-        Self {
-            failed_steps: BTreeSet::new(),
-            step: step.to_owned(),
-            cause,
-            is_skipped: false,
-            has_letter: false,
-            is_sealed: false,
-        }
-    }
 }
 
 impl Quarantine {
@@ -110,35 +90,35 @@ impl Quarantine {
     #[inline]
     pub(super) fn failed_steps(&self, arrival: &Arrival) -> impl Iterator<Item = usize> + use<'_> {
         let panic = self.panics.get(&(arrival.input, arrival.record.offset.0));
-        panic.into_iter().flat_map(|it| &it.failed_steps).copied()
+        panic.into_iter().flat_map(|it| it.causes.keys()).copied()
+    }
+
+    #[inline]
+    pub(super) fn has_panicked(&self, arrival: &Arrival) -> bool {
+        self.failed_steps(arrival).next().is_some()
     }
 
     /// Whether a dead letter for a panic is not committed yet.
     pub(super) fn has_skipped(&self) -> bool {
-        self.panics.values().any(|panic| panic.is_skipped)
+        self.panics.values().any(|panic| !panic.losses.is_empty())
     }
 
     pub(super) fn roll_back(&mut self) {
         for panic in self.panics.values_mut() {
-            panic.is_skipped = false;
+            panic.losses.clear();
             panic.is_sealed = false;
         }
     }
 
     pub(super) fn seal(&mut self) {
         for panic in self.panics.values_mut() {
-            panic.is_sealed = panic.is_skipped;
+            panic.is_sealed = !panic.losses.is_empty();
         }
     }
 
     /// Forgets what no longer matters once an input is committed up to `offset`.
     pub(super) fn committed(&mut self, topic: &str, offset: u64) {
-        for (place, panic) in self.panics.extract_if(.., |_, panic| panic.is_sealed) {
-            if panic.has_letter {
-                self.with_letter.push_front(place);
-            }
-        }
-        self.with_letter.truncate(REMEMBERED_LETTERS);
+        self.panics.retain(|_, panic| !panic.is_sealed);
         if let Some(dead) = self.recently_dead.get_mut(topic) {
             *dead = dead.split_off(&offset.saturating_sub(POISON_SPAN));
         }
@@ -173,46 +153,75 @@ pub(super) enum Letter<'a> {
 
 pub(crate) struct Effects {
     pub(super) plan: Arc<Plan>,
+    pub(super) stage: usize,
     pub(super) partition: u32,
     pub(super) outbox: Outbox,
     pub(super) counts: Counts,
     pub(super) quarantine: Quarantine,
+    pub(super) dead_letters: DeadLetters,
 }
 
 impl Effects {
-    /// Sends a record that has caused a panic to the dead topic, once for all its events.
-    pub(super) fn skip_poison(
+    pub(super) fn new(plan: &Arc<Plan>, id: TaskId, quarantine: Quarantine) -> Self {
+        Self {
+            plan: Arc::clone(plan),
+            stage: id.stage,
+            partition: id.partition,
+            outbox: Outbox::default(),
+            counts: Counts::default(),
+            quarantine,
+            dead_letters: DeadLetters::new(&plan.stages[id.stage]),
+        }
+    }
+
+    /// Drops a record that has caused a panic before any operator that sorts. Returns whether it
+    /// is such a record.
+    pub(super) fn drops_at_source(&mut self, input: &Input, arrival: &Arrival) -> Result<bool> {
+        self.drop_poison(input, arrival, input.step, Loss::AtSource)
+    }
+
+    /// Gives a record a dead letter if a panic has it dropped at `step`, once for all its events.
+    pub(super) fn drop_poison(
         &mut self,
         input: &Input,
         arrival: &Arrival,
-        notes: Vec<Header>,
-        now: Time,
-    ) -> Result<()> {
+        step: usize,
+        loss: Loss,
+    ) -> Result<bool> {
+        let plan = Arc::clone(&self.plan);
+        let steps = &plan.stages[self.stage].steps;
         let place = (arrival.input, arrival.record.offset.0);
-        let panic = self.quarantine.panics.get_mut(&place);
-        let Some(panic) = panic.filter(|panic| !panic.is_skipped) else {
-            return Ok(());
+        let Some(panic) = self.quarantine.panics.get_mut(&place) else {
+            return Ok(false);
         };
-        panic.is_skipped = true;
-        if self.quarantine.with_letter.contains(&place) {
-            return Ok(());
+        let mut causes = panic.causes.iter();
+        let Some((&failed, cause)) = causes.find(|it| is_dropped_at(steps, step, *it.0)) else {
+            return Ok(false);
+        };
+        let cause = cause.clone();
+        // A source gets an offset a second time only as another retry, which needs its own letter.
+        if panic.losses.insert(loss) || loss == Loss::AtSource {
+            self.dead(
+                &steps[failed].node.name,
+                input,
+                arrival.clone(),
+                loss,
+                &cause,
+            )?;
         }
-        panic.has_letter = !self.plan.tolerance.leaves_failed_out;
-        let step = panic.step.clone();
-        let cause = panic.cause.clone();
-        self.dead(&step, input, &arrival.record, &cause, notes, now)
+        Ok(true)
     }
 
-    /// Sends a record that failed to the dead topic, unless too many have.
+    /// Gives a record that failed a dead letter, unless too many have.
     pub(super) fn dead(
         &mut self,
         step: &str,
         input: &Input,
-        record: &Record,
+        arrival: Arrival,
+        loss: Loss,
         cause: &str,
-        mut notes: Vec<Header>,
-        now: Time,
     ) -> Result<()> {
+        let record = &arrival.record;
         let cause = &cause[..cause.floor_char_boundary(MAX_REASON_BYTES)];
         let (topic, partition, offset) = (input.topic.to_string(), self.partition, record.offset.0);
         // No replay can put a change back in its place, and the next change may build on it.
@@ -237,11 +246,7 @@ impl Effects {
         // Change-capture topics have long runs of null values, and a replay puts failed records in
         // a row. Neither says anything about the program.
         let is_null = record.value.is_none() && cause == NULL_VALUE;
-        let is_replayed = record
-            .headers
-            .iter()
-            .any(|own| own.key == headers::REPLAYED);
-        if !is_null && !is_replayed {
+        if !is_null && retry_header(record).is_none() {
             let recent = self.quarantine.recently_dead.entry(topic.clone());
             let recent = recent.or_default();
             recent.insert(offset);
@@ -264,12 +269,8 @@ impl Effects {
             });
             return Ok(());
         }
-        self.counts.dead += 1;
-        let json = input.json_of(record);
-        let json = json.filter(|json| json.len() <= MAX_JSON_BYTES);
-        notes.extend(json.map(|json| header(headers::JSON, json)));
-        let (target, letter) = (topics::dead(&self.plan.app), Letter::Read { input, record });
-        self.set_aside(&target, step, letter, cause, notes, now)
+        self.add_dead_letter(step, arrival, loss, cause);
+        Ok(())
     }
 
     /// Writes a letter. One that does not fit ends the app, unless its input topic still has it.

@@ -4,11 +4,12 @@ use highwater_proto::batch::Header;
 use highwater_streams_plan::{headers, topics};
 
 use super::chunk::{Arrival, Event};
-use super::effects::{Letter, Panic, header, shown_key};
+use super::dead_letters::Loss;
+use super::effects::{Letter, header, shown_key};
 use super::{Occasion, Pass};
 use crate::error::{Error, Result, catch_panic};
 use crate::topic::key_bytes;
-use crate::topology::{PlannedStep, Rows};
+use crate::topology::{PlannedStep, is_table_of_lookup};
 use crate::{BoxError, Key, Late, LateReason, Stored, Time, Value};
 
 impl Pass<'_> {
@@ -21,24 +22,17 @@ impl Pass<'_> {
             return Err(Error::step(step, cause));
         };
         let place = (arrival.input, arrival.record.offset.0);
-        let panics = &mut self.effects.quarantine.panics;
-        let panic = panics
-            .entry(place)
-            .or_insert_with(|| Panic::new(step, cause));
-        panic.failed_steps.insert(self.index);
+        let panic = self.effects.quarantine.panics.entry(place).or_default();
+        panic.causes.insert(self.index, cause);
         Ok(())
     }
 
-    /// Whether an operator drops the events of this input that stem from a record, because the
+    /// Whether the operator drops the events of this input that stem from a record, because the
     /// record has caused a panic. See [`is_dropped_at`].
-    fn drops(&self, step: usize, input: usize, arrival: &Arrival) -> bool {
-        // The results of a lookup never stem from the record of a row.
-        let is_lookup = matches!(
-            self.steps[step].node.rows,
-            Rows::LooksUp | Rows::LooksUpVersions
-        );
+    fn drops(&self, input: usize, arrival: &Arrival) -> bool {
         let mut failed = self.effects.quarantine.failed_steps(arrival);
-        failed.any(|failed| is_dropped_at(self.steps, step, failed)) && !(is_lookup && input == 1)
+        failed.any(|failed| is_dropped_at(self.steps, self.index, failed))
+            && !is_table_of_lookup(&self.step().node, input)
     }
 
     /// Drops those of the events that have just arrived at an input of an operator that sorts.
@@ -46,10 +40,10 @@ impl Pass<'_> {
     pub(super) fn drop_poison<K, V>(&mut self, input: usize, events: &mut Vec<Event<K, V>>) {
         events.retain(|event| {
             let arrival = self.chunk.arrival(event.origin);
-            let Some(arrival) = arrival.filter(|it| self.drops(self.index, input, it)) else {
+            let Some(arrival) = arrival.filter(|it| self.drops(input, it)) else {
                 return true;
             };
-            self.dropped.push(arrival.clone());
+            self.dropped.push((input, arrival.clone()));
             false
         });
     }
@@ -57,9 +51,9 @@ impl Pass<'_> {
     /// The same for a held event. Returns whether it is dropped.
     #[inline]
     pub(super) fn drops_held(&mut self, input: usize, arrival: &Arrival) -> bool {
-        let drops = self.drops(self.index, input, arrival);
+        let drops = self.drops(input, arrival);
         if drops {
-            self.dropped.push(arrival.clone());
+            self.dropped.push((input, arrival.clone()));
             // A commit must get past this event before the next one can panic.
             self.is_cut_short = true;
         }
@@ -68,34 +62,13 @@ impl Pass<'_> {
 
     /// Sends the records of the dropped events to the dead topic.
     pub(super) fn set_dropped_aside(&mut self) -> Result<()> {
-        for arrival in std::mem::take(&mut self.dropped) {
-            let input = &self.inputs[arrival.input];
-            let mut notes = vec![deduplication_note(self.step())];
-            if self.may_be_kept(&arrival) {
-                notes.push(header(headers::KEPT, ""));
-            }
+        let step = self.index;
+        for (input, arrival) in std::mem::take(&mut self.dropped) {
+            let loss = Loss::Before { step, input };
             self.effects
-                .skip_poison(input, &arrival, notes, self.now.wall)?;
+                .drop_poison(&self.inputs[arrival.input], &arrival, step, loss)?;
         }
         Ok(())
-    }
-
-    /// Whether a record that is dropped here can reach a sink or an operator with state all the
-    /// same. A replay would give it to that one a second time.
-    fn may_be_kept(&self, arrival: &Arrival) -> bool {
-        let mut is_reached = vec![false; self.steps.len()];
-        is_reached[self.inputs[arrival.input].step] = true;
-        for (index, step) in self.steps.iter().enumerate() {
-            let can_drop = index == self.index || step.waits.sorts();
-            let takes_record = step.node.inputs.iter().enumerate().any(|(input, edge)| {
-                is_reached[edge.from.node] && !(can_drop && self.drops(index, input, arrival))
-            });
-            if takes_record && (step.node.is_keyed || step.node.target.is_some()) {
-                return true;
-            }
-            is_reached[index] |= takes_record;
-        }
-        false
     }
 
     /// Calls a user function that changes no state. If it fails, see [`Pass::fail`]. A panic is
@@ -121,12 +94,10 @@ impl Pass<'_> {
     /// exists only in the state of the last commit. So the app ends, which keeps that state.
     pub(super) fn fail<K: Key, V>(&mut self, event: &Event<K, V>, cause: &str) -> Result<()> {
         let step = &self.step().node.name;
-        if let Some(Arrival { input, record }) = self.chunk.arrival(event.origin) {
-            let input = &self.inputs[*input];
-            let notes = vec![deduplication_note(self.step())];
-            return self
-                .effects
-                .dead(step, input, record, cause, notes, self.now.wall);
+        if let Some(arrival) = self.chunk.arrival(event.origin) {
+            let input = &self.inputs[arrival.input];
+            let loss = Loss::In(self.index);
+            return self.effects.dead(step, input, arrival.clone(), loss, cause);
         }
         let mut buffer = Vec::new();
         let key = shown_key(key_bytes(&event.key, &mut buffer));
@@ -205,15 +176,6 @@ pub(super) fn is_dropped_at(steps: &[PlannedStep], step: usize, failed: usize) -
     let mut sources = steps[failed].node.inputs.iter().map(|edge| edge.from.node);
     !steps[failed].waits.sorts()
         && sources.any(|source| source >= step && is_dropped_at(steps, step, source))
-}
-
-/// Tells a replay whether `deduplicate` remembers a record that is dropped at this operator.
-fn deduplication_note(step: &PlannedStep) -> Header {
-    if step.is_deduplicated {
-        header(headers::DEDUPLICATED, "")
-    } else {
-        header(headers::NOT_DEDUPLICATED, "")
-    }
 }
 
 /// JSON, or MessagePack for what JSON cannot hold, such as a map whose keys are pairs.

@@ -42,17 +42,24 @@ impl Pass<'_> {
         let own = self.own_watermark(event) - grace;
         let closed = self.closed().max(self.outlets[self.index].ended_earlier);
         if own < closed && event.time < closed {
-            self.check_not_ended(event.time, own)?;
+            self.check_not_ended(event, own)?;
             self.count_straggler();
         }
         Ok(own.max(closed))
     }
 
-    /// Refuses an event that is on time, but whose result an earlier `run_to_end` has given.
-    pub(crate) fn check_not_ended(&self, time: Time, own_watermark: Time) -> Result<()> {
+    /// Refuses an event that is on time, but whose result an earlier `run_to_end` has given. A
+    /// retried one is merely late, or a replay could keep the app from running.
+    pub(crate) fn check_not_ended<K, V>(
+        &self,
+        event: &Event<K, V>,
+        own_watermark: Time,
+    ) -> Result<()> {
+        let time = event.time;
         let ended_at = self.outlets[self.index].ended_earlier;
         let is_allowed = self.effects.plan.tolerance.allows_late_after_end;
-        if is_allowed || !(own_watermark..ended_at).contains(&time) {
+        if is_allowed || !(own_watermark..ended_at).contains(&time) || self.is_retried(event.origin)
+        {
             return Ok(());
         }
         Err(Error::Closed {

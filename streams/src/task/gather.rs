@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use super::chunk::Arrival;
-use super::failures::is_dropped_at;
+use super::dead_letters::Loss;
 use super::input::Decoded;
 use super::timing::Timing;
 use super::{Input, Task};
 use crate::Time;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::time::{Now, order_at};
 
 /// Events older than this are a backlog, in which inputs wait for a slower one.
@@ -27,6 +27,9 @@ impl Task {
             if let Timing::Moved(moved) = &mut input.timing {
                 moved.forget_silent_strangers(now);
             }
+        }
+        if let Some(consumed) = self.gather_retries(most, now)? {
+            return Ok(consumed);
         }
         let mut consumed = 0;
         let mut has_skipped_poison = false;
@@ -91,8 +94,12 @@ impl Task {
             Decoded::Event(time) => (time, order_at(input.position_of(&record, time, now))),
             Decoded::OrderedEvent(time, order) => (time, order),
             Decoded::Unreadable(cause) if !self.effects.plan.tolerance.leaves_failed_out => {
+                let arrival = Arrival {
+                    input: index,
+                    record,
+                };
                 self.effects
-                    .dead("read", input, &record, &cause, Vec::new(), now.wall)?;
+                    .dead("read", input, arrival, Loss::AtSource, &cause)?;
                 return Ok(false);
             }
             Decoded::Unreadable(_) | Decoded::Skipped => return Ok(false),
@@ -107,32 +114,17 @@ impl Task {
                 return Ok(false);
             }
         };
-        if input.is_misplaced(&record) {
-            return Err(Error::Misplaced {
-                topic: input.topic.to_string(),
-                partition: self.id.partition,
-                offset: record.offset.0,
-            });
-        }
+        input.check_placement(&record)?;
         // Also for a record that panics, or the stream times after it would depend on the program.
         input.observe_event(&record, time, now);
         let arrival = Arrival {
             input: index,
             record,
         };
-        let steps = &self.effects.plan.stages[self.id.stage].steps;
-        let mut has_failed = false;
-        let mut is_dropped = false;
-        for failed in self.effects.quarantine.failed_steps(&arrival) {
-            has_failed = true;
-            is_dropped |= is_dropped_at(steps, input.step, failed);
-        }
-        if is_dropped {
-            self.effects
-                .skip_poison(input, &arrival, Vec::new(), now.wall)?;
-        } else {
+        let has_panicked = self.effects.quarantine.has_panicked(&arrival);
+        if !has_panicked || !self.effects.drops_at_source(input, &arrival)? {
             input.source.accept(time, order, self.chunk.add(arrival));
         }
-        Ok(has_failed)
+        Ok(has_panicked)
     }
 }

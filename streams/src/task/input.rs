@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_client::partition_of_key;
 use highwater_proto::batch::{Record, Records};
-use highwater_streams_plan::{RereadRange, headers};
 
 use self::bounds::Following;
 use self::fetching::Fetching;
@@ -105,8 +104,8 @@ pub(crate) struct Input {
     pub(super) is_joining: bool,
     /// The partition and the number of partitions, if a step relies on where the keys are.
     placement: Option<(u32, u32)>,
-    /// The ranges of this partition in which replayed copies are skipped.
-    rereads: Vec<RereadRange>,
+    /// It is a partition of a retry topic.
+    is_retry: bool,
     to_json: Option<ToJson>,
     fetch: Option<(FetchFor, Arc<Host>)>,
     fetching: Option<Fetching>,
@@ -153,8 +152,6 @@ impl Input {
         let wait = topic.time.max_delay.unwrap_or(STRAGGLER_WAIT);
         let wait = wait.min(plan.max_straggler_wait);
         let neighbours = &planned.neighbours;
-        let rereads = plan.rereads.iter();
-        let rereads = rereads.filter(|range| range.is_of(&topic.name, opening.id.partition));
         Ok(Self {
             topic: Arc::clone(&topic.name),
             position: progress.offset,
@@ -176,7 +173,7 @@ impl Input {
             is_joining: progress.is_joining,
             placement: (is_checked && planned.partitions > 1)
                 .then_some((opening.id.partition, planned.partitions)),
-            rereads: rereads.cloned().collect(),
+            is_retry: false,
             to_json: reading.to_json,
             fetch: reading.fetch.clone().zip(Some(Arc::clone(opening.host))),
             fetching: None,
@@ -193,6 +190,13 @@ impl Input {
             end: u64::MAX,
             has_more_after_end: false,
         })
+    }
+
+    /// Makes it read a retry topic, whose records are like those of its own topic.
+    pub(super) fn into_retry(mut self, topic: &Arc<str>) -> Self {
+        self.topic = Arc::clone(topic);
+        self.is_retry = true;
+        self
     }
 
     pub(crate) fn is_moved(&self) -> bool {
@@ -246,6 +250,16 @@ impl Input {
 
     pub(crate) fn has_ended(&self) -> bool {
         self.position >= self.end && self.head.is_none()
+    }
+
+    /// Whether it has yet to reach the end that its partition had when the task opened.
+    pub(super) fn is_starting(&self) -> bool {
+        self.backlog_end == u64::MAX && !self.has_ended()
+    }
+
+    /// The record that `peek` saw.
+    pub(super) fn head(&self) -> Option<&Record> {
+        self.head.as_ref().map(|(record, _)| record)
     }
 
     pub(super) fn has_head(&self) -> bool {
@@ -316,14 +330,14 @@ impl Input {
         let Some((record, decoded)) = &mut self.head else {
             return Ok(());
         };
-        *decoded = if self.rereads.iter().any(|it| is_repeated_copy(it, record)) {
-            Decoded::Skipped
-        } else if self.keeps_state
+        *decoded = if self.keeps_state
             && let Err(cause) = check_state_key(record.key.as_deref())
         {
             Decoded::Unreadable(cause)
         } else {
             match catch_panic(|| self.source.decode(record)) {
+                // A retried event may be of a type that the program has dropped since.
+                Ok(Err(error)) if self.is_retry => Decoded::Unreadable(error.to_string()),
                 Ok(result) => result?,
                 Err(panic) => Decoded::Unreadable(panic),
             }
@@ -368,20 +382,20 @@ impl Input {
         (record, decoded)
     }
 
-    /// Whether a step relies on the record being in the partition of its key, and it is not.
+    /// Fails if a step relies on the record being in the partition of its key, and it is not.
     #[inline]
-    pub(super) fn is_misplaced(&self, record: &Record) -> bool {
-        let checked = self.placement.zip(record.key.as_deref());
-        checked.is_some_and(|((own, partitions), key)| partition_of_key(key, partitions) != own)
+    pub(super) fn check_placement(&self, record: &Record) -> Result<()> {
+        if let Some(((own, partitions), key)) = self.placement.zip(record.key.as_deref())
+            && partition_of_key(key, partitions) != own
+        {
+            return Err(Error::Misplaced {
+                topic: self.topic.to_string(),
+                partition: own,
+                offset: record.offset.0,
+            });
+        }
+        Ok(())
     }
-}
-
-/// Whether a replay has made this copy of a record that the app has read again since.
-fn is_repeated_copy(range: &RereadRange, record: &Record) -> bool {
-    let mut own = record.headers.iter();
-    let mark = own.find(|header| header.key == headers::REPLAYED);
-    let mark = mark.and_then(|header| header.value);
-    mark.is_some_and(|mark| range.has_copy_and_original(record.offset.0, &mark))
 }
 
 #[inline]

@@ -5,6 +5,7 @@
 //! There is no undo. To roll back, the owner drops the task and opens it again at the last commit.
 
 mod chunk;
+mod dead_letters;
 mod effects;
 mod failures;
 mod firing;
@@ -15,6 +16,7 @@ mod outbox;
 mod pass;
 mod progress;
 mod resume;
+mod retries;
 mod seal;
 mod sorter;
 mod step;
@@ -31,12 +33,13 @@ pub(crate) use self::effects::{Counts, Quarantine, Tolerance};
 pub(crate) use self::input::{
     Decoded, End, Input, NULL_VALUE, Source, check_state_key, read_records,
 };
-use self::outbox::Outbox;
 pub(crate) use self::outbox::{Batch, Limits, MAX_HEADERS, StateLog, TopicWriter};
 use self::pass::Outlet;
 pub(crate) use self::pass::Pass;
 pub(crate) use self::progress::Progress;
 use self::resume::Holds;
+use self::retries::RetryInput;
+pub(crate) use self::retries::{ChangedKeys, Offsets, Retrying};
 pub(crate) use self::seal::Commit;
 use self::seal::Sealed;
 pub(crate) use self::sorter::{Due, HeldEvents, Next, Sorter};
@@ -90,7 +93,17 @@ pub(crate) struct Opening<'a> {
     pub(crate) now: Now,
 }
 
-impl Opening<'_> {
+impl<'a> Opening<'a> {
+    /// Takes out the progress of the retry topics, which says nothing about time.
+    fn split_off_retries(&mut self) -> &'a [Progress] {
+        let retries = self.plan.stages[self.id.stage].retries_of(self.id.partition);
+        let (inputs, retries) = self
+            .progress
+            .split_at(self.progress.len() - retries.count());
+        self.progress = inputs;
+        retries
+    }
+
     /// Whether the task is new, or a tool has set the offsets of all its inputs.
     fn restarts_time(&self) -> bool {
         let mut readings = self.plan.stages[self.id.stage].inputs();
@@ -124,6 +137,8 @@ struct OpenStep {
 pub(crate) struct Task {
     id: TaskId,
     pub(crate) inputs: Vec<Input>,
+    /// They have no part in the task's time.
+    retries: Vec<RetryInput>,
     steps: Vec<OpenStep>,
     /// One for each step of the stage, sources included.
     outlets: Vec<Outlet>,
@@ -165,8 +180,9 @@ pub(crate) struct Task {
 }
 
 impl Task {
-    pub(crate) fn open(opening: Opening<'_>, quarantine: Quarantine) -> Result<Self> {
+    pub(crate) fn open(mut opening: Opening<'_>, quarantine: Quarantine) -> Result<Self> {
         let Opening { plan, id, .. } = opening;
+        let retry_progress = opening.split_off_retries();
         let planned_steps = &plan.stages[id.stage].steps;
         let (mut inputs, mut steps, mut outlets) = (Vec::new(), Vec::new(), Vec::new());
         for (index, planned) in planned_steps.iter().enumerate() {
@@ -196,14 +212,9 @@ impl Task {
             id,
             steps,
             outlets,
-            chunk: Chunk::default(),
-            effects: Effects {
-                plan: Arc::clone(plan),
-                partition: id.partition,
-                outbox: Outbox::default(),
-                counts: Counts::default(),
-                quarantine,
-            },
+            retries: RetryInput::open_all(&opening, &inputs, retry_progress)?,
+            chunk: Chunk::new(plan.retrying.is_some()),
+            effects: Effects::new(plan, id, quarantine),
             host: Arc::clone(opening.host),
             is_paused: false,
             watermark,
@@ -231,6 +242,17 @@ impl Task {
         &self.effects.plan.stages[self.id.stage]
     }
 
+    /// All that it reads, in the order of `Stage::topics_of`.
+    pub(crate) fn partitions(&self) -> impl Iterator<Item = &Input> {
+        let retries = self.retries.iter().map(|it| &it.partition);
+        self.inputs.iter().chain(retries)
+    }
+
+    pub(crate) fn partitions_mut(&mut self) -> impl Iterator<Item = &mut Input> {
+        let retries = self.retries.iter_mut().map(|it| &mut it.partition);
+        self.inputs.iter_mut().chain(retries)
+    }
+
     /// While a task is paused, its input topics and its clock stand still. So it comes to rest once
     /// it has processed what its repartition topics hold.
     pub(crate) fn set_paused(&mut self, is_paused: bool) {
@@ -241,7 +263,7 @@ impl Task {
     /// all windows and fires all timers.
     pub(crate) fn end_at(&mut self, drains: bool, end_of: impl Fn(&Arc<str>) -> Option<End>) {
         self.drains = drains;
-        for input in &mut self.inputs {
+        for input in self.partitions_mut() {
             if let Some(end) = end_of(&input.topic) {
                 input.end_at(end);
             }
@@ -324,7 +346,8 @@ impl Task {
 
     /// Gives the sources the bounds of their inputs. Returns whether any has changed.
     fn update_bounds(&mut self, now: Now) -> bool {
-        let has_ended = self.inputs.iter().all(Input::has_final_bounds);
+        let has_ended = self.inputs.iter().all(Input::has_final_bounds)
+            && self.retries.iter().all(|it| it.partition.has_ended());
         let mut has_changed = has_ended != self.has_ended;
         self.has_ended = has_ended;
         self.has_lag = self.inputs.iter().any(Input::has_lag);
@@ -359,6 +382,14 @@ impl Task {
             match self.outlets[input.step].events.first_mut() {
                 Some(outlet) => *outlet = input.source.take(outlet.take()),
                 None => drop(input.source.take(None)),
+            }
+        }
+        // A chunk with retried records has no others.
+        for RetryInput { partition, .. } in &mut self.retries {
+            if let Some(events) = partition.source.take(None)
+                && let Some(outlet) = self.outlets[partition.step].events.first_mut()
+            {
+                *outlet = Some(events);
             }
         }
     }
@@ -422,6 +453,8 @@ impl Task {
             self.jobs = self.jobs.max(pass.jobs);
             pass.finish(entered.elapsed());
         }
+        self.effects
+            .write_dead_letters(&self.chunk, &self.inputs, now.wall)?;
         self.chunk.clear();
         Ok(true)
     }

@@ -75,8 +75,8 @@ pub(crate) struct Pass<'a> {
     pub(super) origin: Origin,
     /// The number of events that the step has taken.
     pub(super) taken: usize,
-    /// The records whose events it has dropped, because they have caused a panic.
-    pub(super) dropped: Vec<Arrival>,
+    /// The records whose events it has dropped because they have caused a panic, with that input.
+    pub(super) dropped: Vec<(usize, Arrival)>,
     pub(super) chunk: &'a mut Chunk,
     /// How many more events its sorter may release.
     pub(super) events_left: usize,
@@ -129,9 +129,14 @@ impl<'a> Pass<'a> {
         } else {
             events.clone()
         };
+        if self.chunk.has_retried() {
+            self.route_retried(input, &mut events);
+        }
         if !self.effects.quarantine.panics.is_empty() && self.step().waits.sorts() {
             self.drop_poison(input, &mut events);
         }
+        let origins = events.iter().map(|event| event.origin);
+        self.effects.note_taken(self.index, input, origins);
         events
     }
 
@@ -235,6 +240,7 @@ impl<'a> Pass<'a> {
                 (all, count) = (headers, 1);
                 let place = place.filter(|_| self.step().needs.place);
                 all.extend(place.map(|place| header(headers::PLACE, place.text())));
+                all.extend(self.header_for_next_stage(first.origin));
             }
             let host = self.host;
             let (writer, partitions) = self.writer(topic);

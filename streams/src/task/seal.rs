@@ -80,7 +80,7 @@ impl Task {
             ..input.progress(Time::MIN)
         };
         let sealed = Sealed {
-            inputs: self.inputs.iter().map(by_records).collect(),
+            inputs: self.partitions().map(by_records).collect(),
             outputs: watermarks.values().map(roughly).collect(),
         };
         if output.is_empty() && state.is_empty() && sealed == self.sealed {
@@ -95,7 +95,7 @@ impl Task {
             output,
             state,
             changes,
-            progress: self.inputs.iter().map(progress).collect(),
+            progress: self.partitions().map(progress).collect(),
             watermarks,
             counts: std::mem::take(&mut self.effects.counts),
         }))

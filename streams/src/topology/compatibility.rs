@@ -38,7 +38,7 @@ impl Plan {
             before_reset: old.before_reset.clone(),
             repartitioned: old.repartitioned.clone(),
             previous_operators: None,
-            rereads: old.rereads.clone(),
+            destinations: old.destinations.clone(),
         };
         new.state
             .values_mut()
@@ -100,11 +100,12 @@ impl Plan {
                 is_table: reading.is_table,
                 is_matched: reading.merge.is_some(),
                 joined_after: None,
-                way: None,
+                placement: self.placement(topic),
                 // One that comes back keeps its starts, and so skips nothing in new partitions.
                 ..old.known_input(topic).cloned().unwrap_or_default()
             }
         });
+        let retries = stage.retries.iter();
         let nodes = || stage.steps.iter().map(|step| &step.node);
         let sources = |node: &Node| node.inputs.iter().map(|edge| edge.from.node).collect();
         stored::Stage {
@@ -112,6 +113,9 @@ impl Plan {
             tasks: stage.tasks,
             format: 0,
             inputs: inputs.collect(),
+            retries: retries
+                .map(|it| (it.name.to_string(), it.partitions))
+                .collect(),
             steps: nodes().map(|node| node.name.clone()).collect(),
             kinds: nodes().map(|node| node.kind.clone()).collect(),
             edges: nodes().map(sources).collect(),

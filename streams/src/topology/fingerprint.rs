@@ -48,6 +48,9 @@ impl<'a> Fingerprint<'a> {
                     fingerprint.routes.insert(&input.topic, behind);
                 }
             }
+            for (topic, partitions) in &stage.retries {
+                inputs.insert(topic, (*partitions, None));
+            }
             let outputs = stage.outputs.iter().map(String::as_str).collect();
             let topics = StageTopics { inputs, outputs };
             fingerprint.stages.insert(&stage.name, topics);

@@ -2,6 +2,7 @@
 
 mod backfill;
 mod compatibility;
+mod destinations;
 mod fingerprint;
 mod needs;
 mod ordering;
@@ -18,10 +19,11 @@ use bytes::Bytes;
 use highwater_proto::batch::Record;
 
 pub(crate) use self::backfill::{Backfill, Copying, Transfer};
+pub(crate) use self::destinations::{Names, Routes, is_table_of_lookup, remembers};
 pub(crate) use self::fingerprint::{Fingerprint, Route};
 pub(crate) use self::needs::Needs;
 pub(crate) use self::ordering::{Ordering, Waits};
-pub(crate) use self::plan::{Plan, PlannedStep, Stage, duplicate};
+pub(crate) use self::plan::{Plan, PlannedStep, RetryTopic, Stage, duplicate};
 use crate::error::{Error, Result};
 use crate::state::Upgrade;
 use crate::task::{Setup, Source, Step};

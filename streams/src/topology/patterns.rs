@@ -83,6 +83,7 @@ fn is_internal<T>(name: &str, existing: &BTreeMap<String, T>) -> bool {
     };
     let endings = ["-plan", "-state", "-moved", "-late", "-dead"];
     let is_of_app = endings.iter().any(|ending| name.ends_with(ending))
-        || topics::parse_watermarks(name).is_some();
+        || topics::parse_watermarks(name).is_some()
+        || topics::parse_retry(name).is_some();
     name.starts_with("__") || is_of_app && has_app()
 }

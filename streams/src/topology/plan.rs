@@ -11,7 +11,7 @@ use super::planner::{self, Given, Placed};
 use super::{Graph, Node, Reading, Waits, backfill, ordering};
 use crate::Time;
 use crate::error::{Error, Result};
-use crate::task::{Limits, Progress, TaskId, Tolerance};
+use crate::task::{Limits, Progress, Retrying, TaskId, Tolerance};
 use crate::time::{Neighbours, Position, TopicTime};
 use crate::topic::pattern;
 
@@ -39,8 +39,8 @@ pub(crate) struct Plan {
     pub(crate) max_straggler_wait: Duration,
     /// What the program's author should know about it, or about this upgrade.
     pub(crate) warnings: Vec<String>,
-    /// See [`stored::Plan::rereads`].
-    pub(crate) rereads: Vec<stored::RereadRange>,
+    /// Present if a stage has retry topics.
+    pub(crate) retrying: Option<Arc<Retrying>>,
     /// See [`Graph::renamed_key_types`].
     pub(super) renamed_key_types: Vec<(String, String)>,
 }
@@ -51,6 +51,16 @@ pub(crate) struct Stage {
     pub(crate) tasks: u32,
     /// The inputs of a step are indexes into this list, and come before it.
     pub(crate) steps: Vec<PlannedStep>,
+    pub(crate) retries: Vec<RetryTopic>,
+}
+
+/// The records that replays give a stage again.
+#[derive(Clone)]
+pub(crate) struct RetryTopic {
+    pub(crate) name: Arc<str>,
+    pub(crate) partitions: u32,
+    /// The index of the source that has read their originals.
+    pub(crate) source: usize,
 }
 
 #[derive(Clone)]
@@ -72,8 +82,6 @@ pub(crate) struct PlannedStep {
     pub(crate) rank: u16,
     /// For an input topic, the topics that it meets.
     pub(crate) neighbours: Neighbours,
-    /// A step before it in its stage drops the events that come a second time.
-    pub(crate) is_deduplicated: bool,
     /// A backfill runs it again for the operators after it, so its late events are known already.
     pub(crate) is_repeated: bool,
 }
@@ -127,7 +135,7 @@ impl Plan {
             patience: PATIENCE,
             max_straggler_wait: Duration::MAX,
             warnings: Vec::new(),
-            rereads: Vec::new(),
+            retrying: None,
             renamed_key_types: graph.renamed_key_types.clone(),
         };
         plan.add_outputs(&placed, existing);
@@ -337,7 +345,6 @@ fn stages(placed: &mut [Placed]) -> Vec<Stage> {
         result_disorder: disorders[index].1,
         rank: ranks[index],
         neighbours: neighbours[index].clone(),
-        is_deduplicated: false,
         is_repeated: false,
     };
     let firsts: BTreeSet<_> = placed.iter().map(|placed| placed.stage).collect();
@@ -354,8 +361,6 @@ impl Stage {
             let mut step = step_of(*member);
             for edge in &mut step.node.inputs {
                 edge.from.node = members.partition_point(|member| *member < edge.from.node);
-                let source = &steps[edge.from.node];
-                step.is_deduplicated |= source.is_deduplicated || source.node.kind == "deduplicate";
             }
             steps.push(step);
         }
@@ -388,6 +393,7 @@ impl Stage {
             name,
             tasks: sources.map(|step| step.partitions).max().unwrap_or(1),
             steps,
+            retries: Vec::new(),
         }
     }
 
@@ -398,12 +404,21 @@ impl Stage {
             .filter_map(|step| Some((step.node.reading()?, step.partitions)))
     }
 
-    /// The topics that one task reads. Merged topics may differ in size.
+    /// The topics that one task reads, with the retry topics last. Merged topics may differ in size.
     pub(crate) fn topics_of(&self, partition: u32) -> impl Iterator<Item = &Arc<str>> {
         let present = self
             .inputs()
             .filter(move |(_, partitions)| partition < *partitions);
-        present.map(|(reading, _)| &reading.topic.name)
+        let retries = self.retries_of(partition).map(|topic| &topic.name);
+        present
+            .map(|(reading, _)| &reading.topic.name)
+            .chain(retries)
+    }
+
+    pub(crate) fn retries_of(&self, partition: u32) -> impl Iterator<Item = &RetryTopic> {
+        self.retries
+            .iter()
+            .filter(move |topic| partition < topic.partitions)
     }
 
     pub(crate) fn time_matters(&self) -> bool {

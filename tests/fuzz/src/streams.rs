@@ -166,7 +166,6 @@ fn check_plan(plan: &Plan) {
     assert_eq!(serde_json::from_slice(&written).ok().as_ref(), Some(plan));
     for stage in &plan.stages {
         for input in &stage.inputs {
-            assert!(plan.keeps_last_value(&input.topic) || !input.is_table);
             let has_outputs = plan.stages.iter().any(|stage| !stage.outputs.is_empty());
             assert!(!plan.feeds_last_value(&input.topic) || has_outputs);
         }

@@ -250,9 +250,8 @@ async fn a_replay_overwrites_no_newer_row() {
         assert_eq!(replay(address, name), [0, 0, 0], "{name}");
         settle(&cluster).await;
         copy(&cluster, name, false).await;
-        for topic in [name, &format!("{name}-copy")] {
-            assert_eq!(rows(&cluster, topic).await, "a=new b=!only c=back d=!2");
-        }
+        let copied = rows(&cluster, &format!("{name}-copy")).await;
+        assert_eq!(copied, "a=new b=!only c=back d=!2");
     }
 }
 
@@ -269,13 +268,12 @@ async fn a_replay_does_not_overwrite_a_row_that_is_not_committed_yet() {
     let open = other.transaction().await.unwrap();
     let sent = open.send(Record::to("table").key("a").value("new")).await;
     sent.unwrap().await.unwrap();
-    let refused = client(address, &["app", "dead", "table", "--replay"]).output();
-    let told = String::from_utf8(refused.unwrap().stderr).unwrap();
-    assert!(told.contains("are writing the same keys"), "{told}");
+    assert_eq!(replay(address, "table"), [1, 0, 0]);
     open.commit().await.unwrap();
     settle(&cluster).await;
+    copy(&cluster, "table", false).await;
+    assert_eq!(rows(&cluster, "table-copy").await, "a=new");
     assert_eq!(replay(address, "table"), [0, 1, 0]);
-    assert_eq!(rows(&cluster, "table").await, "a=new");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -165,7 +165,7 @@ impl Slot {
         };
         let task = Task::open(opening, quarantine)?;
         self.store.set_lag(Duration::ZERO);
-        let positions = Vec::from_iter(task.inputs.iter().map(|input| input.position));
+        let positions = Vec::from_iter(task.partitions().map(|input| input.position));
         self.enter(Phase::Running(Box::new(task)), consumer);
         self.read_board();
         for (topic, position) in self.topics().iter().zip(positions) {
@@ -212,8 +212,7 @@ impl Slot {
         let Phase::Running(task) = &self.phase else {
             return !self.is_congested;
         };
-        task.inputs
-            .iter()
+        task.partitions()
             .any(|input| *input.topic == *topic && input.wants_more())
     }
 
@@ -226,7 +225,7 @@ impl Slot {
     ) -> Result<()> {
         if let Phase::Running(task) = &mut self.phase {
             match (
-                task.inputs.iter_mut().find(|input| *input.topic == *topic),
+                task.partitions_mut().find(|input| *input.topic == *topic),
                 event,
             ) {
                 (Some(input), BatchEvent::Batch { bytes, .. }) => input.push(bytes, now)?,
@@ -330,7 +329,7 @@ impl Slot {
             board.ends.get(&partition_of(topic, partition)).copied()
         });
         task.set_paused(self.session.is_draining.load(Ordering::Relaxed));
-        for input in &mut task.inputs {
+        for input in task.partitions_mut() {
             let logs = board.writers.get(&*input.topic).into_iter().flatten();
             let published =
                 logs.map(|(_, log)| log.published_at(partition, input.position, now.elapsed));
@@ -360,7 +359,7 @@ impl Slot {
             inputs.map(|(at, end)| end.saturating_sub(at)).sum()
         };
         if let Phase::Running(task) = &self.phase {
-            status.lag = lag(&mut task.inputs.iter().map(|input| input.position));
+            status.lag = lag(&mut task.partitions().map(|input| input.position));
             status.watermark_ms = task.watermark().map(Time::as_millis);
             status.held_by = task.held_by(now);
             notes = self.notes.current(&self.session, self.id, task, now);
@@ -392,6 +391,8 @@ impl Slot {
     pub(super) fn committed(&mut self, commit: Commit, last_of_state: Option<Landmark>) {
         self.notes.take(&self.session, self.id, &commit.counts);
         let instance = &self.session.instance;
+        let retries = &self.session.plan().stages[self.id.stage].retries;
+        let is_retry_topic = |topic: &Arc<str>| retries.iter().any(|it| it.name == *topic);
         commit
             .changes
             .into_iter()
@@ -400,7 +401,8 @@ impl Slot {
             self.store.passed(record);
         }
         for ((topic, progress), committed) in commit.progress.iter().zip(&mut self.committed) {
-            if progress.offset > committed.offset && self.session.plan().is_moved(topic) {
+            let is_trimmed = self.session.plan().is_moved(topic) || is_retry_topic(topic);
+            if progress.offset > committed.offset && is_trimmed {
                 instance
                     .board()
                     .trimmable

@@ -81,6 +81,21 @@ impl Input {
         }
     }
 
+    /// The position of a retried record of this input. It follows all that the task has read, so no
+    /// older row of its key that still waits in a sorter can overwrite it.
+    pub(in crate::task) fn position_of_retried(&self) -> Position {
+        let stream_time = match &self.timing {
+            Timing::Partition(partition) if !self.goes_first => partition.known.stream_time,
+            Timing::Processing(clock) if !self.goes_first => *clock,
+            _ => return AT_ONCE,
+        };
+        let last = Position {
+            by_clock: true,
+            ..self.position_at(stream_time, self.position.saturating_sub(1))
+        };
+        last.max(AT_ONCE)
+    }
+
     /// The input's watermark, which is at least `floor`, and its frontier.
     pub(in crate::task) fn mark(&self, floor: Time, now: Now) -> Mark {
         let mut watermark = self.timing.watermark();
@@ -211,6 +226,9 @@ impl Input {
     }
 
     pub(crate) fn progress(&self, task_watermark: Time) -> Progress {
+        if self.is_retry {
+            return Progress::start(self.position);
+        }
         let mut progress = Progress {
             task_watermark,
             ..Progress::start(self.position)

@@ -236,7 +236,6 @@ fn unordered_step(node: Node, partitions: u32) -> PlannedStep {
         result_disorder: std::time::Duration::ZERO,
         rank: Position::FIRST_TOPIC,
         neighbours: Neighbours::default(),
-        is_deduplicated: false,
         is_repeated: false,
     }
 }

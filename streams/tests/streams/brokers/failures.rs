@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use highwater_broker::Broker;
-use highwater_client::{ConfigChanges, Header, NewTopic, Record};
+use highwater_client::{ConfigChanges, NewTopic, Record};
 use highwater_kit::embedded::start_brokers;
 use highwater_streams::aggregate::{max, sum};
 use highwater_streams::{Client, Delivery, Topic, Tumbling, at};
 use highwater_streams_plan::headers;
 
+use super::past::command;
 use super::{Cluster, app, in_time, runs, send_numbers, until, word_count};
 use crate::fixture::{minutes, patient, seconds, text};
 
@@ -372,11 +373,9 @@ async fn replayed_records_that_fail_again_do_not_count_towards_the_limit() {
         app.stream(&text("in")).try_map(|text| text.parse::<u8>());
         app
     };
-    let mark = [Header::new(headers::REPLAYED, "")];
-    for _ in 0..3 {
-        let record = Record::to("in").key("k").value("x").headers(&mark);
-        cluster.producer.send(record).await.unwrap().await.unwrap();
-    }
+    cluster.send(&["x", "x", "x"]).await;
+    cluster.run(program().max_dead_per_thousand(3)).await;
+    command(&cluster, "app dead app --replay").await;
     assert_eq!(cluster.run(program()).await.dead, 3);
     cluster.send(&["x", "y"]).await;
     cluster

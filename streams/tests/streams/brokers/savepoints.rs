@@ -1,17 +1,15 @@
 //! What a restore brings back besides the state.
 
-use std::collections::BTreeSet;
-
 use crc_fast::{CrcAlgorithm, checksum};
 use highwater_client::{Offset, OffsetCommit, Record, TopicPartition};
 use highwater_kit::{quick_or_thorough, setting};
 use highwater_streams::{App, Topic};
-use highwater_streams_plan::{UNFINISHED, headers};
+use highwater_streams_plan::UNFINISHED;
 use rand::prelude::*;
 use serde_json::{Value, json};
 
 use super::past::{attempt, change_plan, command, reset};
-use super::{Cluster, app, in_time, pair};
+use super::{Cluster, app, in_time};
 use crate::fixture::text;
 
 const REPLAY: &str = "app dead app --replay";
@@ -244,7 +242,7 @@ async fn no_savepoint_is_made_while_a_replay_runs() {
 }
 
 #[tokio::test]
-async fn a_record_and_its_copy_count_once_after_a_restore() {
+async fn a_replayed_record_counts_once_after_a_restore() {
     let cluster = cluster_with_dead_records().await;
     let saved = Savepoint::make(&cluster).await;
     cluster.send(&["early"]).await;
@@ -256,7 +254,7 @@ async fn a_record_and_its_copy_count_once_after_a_restore() {
 }
 
 #[tokio::test]
-async fn a_record_and_its_copy_count_once_after_a_reset() {
+async fn a_replayed_record_counts_once_after_a_reset() {
     for fails_again in [false, true] {
         let cluster = cluster_with_dead_records().await;
         replay(&cluster).await;
@@ -268,15 +266,19 @@ async fn a_record_and_its_copy_count_once_after_a_reset() {
 }
 
 #[tokio::test]
-async fn a_copy_counts_after_a_reset_that_passes_over_its_original() {
+async fn an_unread_retry_is_dropped_by_a_reset_and_kept_by_a_savepoint() {
     let cluster = cluster_with_dead_records().await;
-    replay(&cluster).await;
-    reset(&cluster, "1").await;
+    command(&cluster, REPLAY).await;
+    let saved = Savepoint::make(&cluster).await;
+    reset(&cluster, "earliest").await;
     assert_eq!(counts(&cluster).await, "early=2 late=2");
+    command(&cluster, &saved.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=3 late=3");
 }
 
 #[tokio::test]
-async fn a_restore_warns_of_a_copy_whose_original_the_saved_state_has() {
+async fn a_replay_leaves_nothing_for_a_state_that_has_had_the_record() {
     let cluster = cluster_with_dead_records().await;
     let before = Savepoint::make(&cluster).await;
     reset(&cluster, "earliest").await;
@@ -284,11 +286,13 @@ async fn a_restore_warns_of_a_copy_whose_original_the_saved_state_has() {
     let after = Savepoint::make(&cluster).await;
     command(&cluster, &before.line("restore")).await;
     replay(&cluster).await;
-    assert!(warns(&cluster, &after.line("restore")).await);
+    command(&cluster, &after.line("restore")).await;
+    replay(&cluster).await;
+    assert_eq!(counts(&cluster).await, "early=2 late=2");
 }
 
 #[tokio::test]
-async fn a_restore_of_a_deleted_app_says_what_it_cannot_know_or_bring_back() {
+async fn a_restore_of_a_deleted_app_says_what_it_cannot_bring_back() {
     for is_replayed in [false, true] {
         let cluster = cluster_with_dead_records().await;
         if is_replayed {
@@ -297,7 +301,6 @@ async fn a_restore_of_a_deleted_app_says_what_it_cannot_know_or_bring_back() {
         let saved = Savepoint::make(&cluster).await;
         command(&cluster, "app delete app").await;
         let notes = attempt(&cluster, &saved.line("restore")).await.notes;
-        assert!(notes.concat().contains("twice"), "{notes:?}");
         assert_eq!(notes.concat().contains("are gone"), !is_replayed);
     }
 }
@@ -326,13 +329,12 @@ async fn a_record_that_a_replay_has_skipped_goes_back_once_if_a_restore_undoes_t
 #[tokio::test]
 async fn a_record_that_waited_for_a_later_replay_waits_again_after_a_restore() {
     let cluster = cluster_with_dead_records().await;
-    let max_age = "topic alter in -c message.timestamp.before.max.ms";
-    command(&cluster, &format!("{max_age}=1")).await;
-    replay(&cluster).await;
-    command(&cluster, &format!("{max_age}={}", i64::MAX)).await;
-    let saved = Savepoint::make(&cluster).await;
-    reset(&cluster, "earliest").await;
+    let other = app();
+    other.stream(&text("in")).to(&text("copy"));
+    cluster.run(other).await;
+    command(&cluster, REPLAY).await;
     cluster.run(counting(false)).await;
+    let saved = Savepoint::make(&cluster).await;
     replay(&cluster).await;
     command(&cluster, &saved.line("restore")).await;
     replay(&cluster).await;
@@ -340,21 +342,7 @@ async fn a_record_that_waited_for_a_later_replay_waits_again_after_a_restore() {
 }
 
 #[tokio::test]
-async fn a_record_is_named_and_not_sent_if_the_input_may_have_lost_its_copy() {
-    let cluster = cluster_with_dead_records().await;
-    let saved = Savepoint::make(&cluster).await;
-    replay(&cluster).await;
-    command(&cluster, &saved.line("restore")).await;
-    cluster.run(counting(false)).await;
-    let admin = cluster.client.admin();
-    admin.trim_partition("in", 0, None).await.unwrap();
-    let notes = attempt(&cluster, REPLAY).await.notes.concat();
-    assert!(notes.contains("(in/0@0): an earlier replay"), "{notes}");
-    assert_eq!(counts(&cluster).await, "early=2 late=2");
-}
-
-#[tokio::test]
-async fn a_record_is_not_sent_again_if_its_copy_does_not_name_it() {
+async fn a_record_that_release_0_1_has_appended_to_its_input_is_not_retried_after_a_restore() {
     for metadata in ["", r#"{"kept":[],"moved_from":0,"has_copies":true}"#] {
         let cluster = Cluster::new(1).await;
         cluster.send(&["early"]).await;
@@ -374,18 +362,10 @@ async fn a_record_is_not_sent_again_if_its_copy_does_not_name_it() {
         let admin = cluster.client.admin();
         let set = admin.set_group_commits("app-dead-replay", &commits);
         set.await.unwrap();
-        command(&cluster, &saved.line("restore")).await;
+        assert!(warns(&cluster, &saved.line("restore")).await);
         replay(&cluster).await;
         assert_eq!(counts(&cluster).await, "early=2 late=1");
-    }
-}
-
-/// Runs a command. If it warns, the keys that have a copy in the input may count more than once.
-async fn excuse(cluster: &Cluster, line: &str, excused: &mut BTreeSet<String>) {
-    if warns(cluster, line).await {
-        let mut copies = cluster.records("in").await;
-        copies.retain(|it| it.headers.clone().any(|own| own.key == headers::REPLAYED));
-        excused.extend(copies.iter().map(|copy| pair(copy).0));
+        assert!(warns(&cluster, "app reset app --to earliest").await);
     }
 }
 
@@ -393,7 +373,7 @@ async fn excuse(cluster: &Cluster, line: &str, excused: &mut BTreeSet<String>) {
 async fn each_record_counts_once(seed: u64) {
     let (cluster, mut random) = (Cluster::new(1).await, StdRng::seed_from_u64(seed));
     let (mut keys, mut story) = (Vec::<String>::new(), Vec::new());
-    let (mut savepoints, mut excused) = (Vec::new(), BTreeSet::new());
+    let mut savepoints = Vec::new();
     for step in 0..8 {
         let action = [step, random.random_range(0..5)][usize::from(step > 1)];
         let mut has_bug = *[None, Some(false), Some(true)].choose(&mut random).unwrap();
@@ -406,12 +386,12 @@ async fn each_record_counts_once(seed: u64) {
             }
             1 => savepoints.push(Savepoint::make(&cluster).await),
             2 => {
-                excuse(&cluster, "app reset app --to earliest", &mut excused).await;
+                reset(&cluster, "earliest").await;
                 has_bug = has_bug.or(Some(false));
             }
             3 => {
                 let line = savepoints.choose(&mut random).unwrap().line("restore");
-                excuse(&cluster, &line, &mut excused).await;
+                command(&cluster, &line).await;
             }
             _ => command(&cluster, REPLAY).await,
         }
@@ -424,14 +404,13 @@ async fn each_record_counts_once(seed: u64) {
     savepoints.shuffle(&mut random);
     let keys = Vec::from_iter(keys.iter().map(String::as_str));
     for (sent, saved) in (2_u32..).zip(savepoints) {
-        excuse(&cluster, &saved.line("restore"), &mut excused).await;
+        command(&cluster, &saved.line("restore")).await;
         // One more event of each key shows what the state holds.
         cluster.send(&keys).await;
         replay(&cluster).await;
         for (key, count) in cluster.table("out").await {
             let count: u32 = count.parse().unwrap();
-            let is_right = count == sent || (count > sent && excused.contains(&key));
-            assert!(is_right, "seed {seed}: {key}={count} after {story:?}");
+            assert_eq!(count, sent, "seed {seed}: {key} after {story:?}");
         }
     }
 }

@@ -37,17 +37,8 @@ impl Stage {
     }
 
     /// Replays, and checks how many are replayed, replaced and skipped, and what is said.
-    async fn replay(&self, counts: [u64; 3], notes: &[&str]) {
-        self.replay_with("", counts, notes).await;
-    }
-
-    async fn replay_with(
-        &self,
-        options: &str,
-        [replayed, replaced, skipped]: [u64; 3],
-        notes: &[&str],
-    ) {
-        let (counts, told) = self.ask(format!("app dead app --replay {options}").trim_end());
+    async fn replay(&self, [replayed, replaced, skipped]: [u64; 3], notes: &[&str]) {
+        let (counts, told) = self.ask("app dead app --replay");
         let expected = json!({"replayed": replayed, "replaced": replaced, "skipped": skipped});
         assert_eq!(counts, expected, "{told}");
         assert_eq!(told.lines().count(), notes.len(), "{told}");
@@ -112,17 +103,10 @@ async fn a_row_stays_if_another_partition_has_its_key() {
     let later = Client::connect(address).await.unwrap();
     let producer = later.producer().build().unwrap();
     let newer = |key, partition| Record::to("table").partition(partition).key::<str>(key);
-    drop(producer.send(newer("a", 3).value("new")).await.unwrap());
+    for row in [newer("a", 3), newer("b", 2)] {
+        drop(producer.send(row.value("new")).await.unwrap());
+    }
     producer.close().await.unwrap();
-
-    let other = later.producer().transactional("other").await.unwrap();
-    let open = other.transaction().await.unwrap();
-    let sent = open.send(newer("b", 2).value("new")).await;
-    sent.unwrap().await.unwrap();
-    let refused = client(address, &["app", "dead", "table", "--replay"]).output();
-    let told = String::from_utf8(refused.unwrap().stderr).unwrap();
-    assert!(told.contains("are writing the same keys"), "{told}");
-    open.commit().await.unwrap();
     copy(cluster, "table", true).await;
 
     let (counts, told) = stage.ask("app dead table --replay");
@@ -172,7 +156,7 @@ async fn an_event_overwrites_no_row_of_a_compacted_output_under_another_key() {
     };
     stage.send("in", &["a=!old", "b=new"]).await;
     stage.run(true, rekeys).await;
-    let note = "skipped 1 record (in/0@0): that could overwrite newer rows";
+    let note = "skipped 1 record (in/0@0): the record could overwrite newer rows";
     stage.replay([0, 0, 1], &[note]).await;
     stage.run(false, rekeys).await;
     assert_eq!(stage.output().await, "all=new");
@@ -206,7 +190,7 @@ async fn an_event_overwrites_no_row_whose_key_another_writer_has_computed() {
     stage.send("in", &["a=!old"]).await;
     stage.send("more", &["b=new"]).await;
     stage.run(true, both).await;
-    let note = "skipped 1 record (in/0@0): that could overwrite newer rows";
+    let note = "skipped 1 record (in/0@0): the record could overwrite newer rows";
     stage.replay([0, 0, 1], &[note]).await;
     stage.run(false, both).await;
     assert_eq!(stage.output().await, "a=new");
@@ -300,13 +284,14 @@ async fn a_window_or_join_gets_a_warning_and_keeps_its_result_in_a_compacted_out
         let stage = Stage::with(&["in", "more", "out"]).await;
         stage.send("in", &["a=1", "a=!2"]).await;
         stage.run(true, program).await;
-        let warning = "warning: 1 record went back to an input of a window, join or pattern";
+        let warning = "warning: 1 record went to a window, join or pattern";
         stage.replay([1, 0, 0], &[warning]).await;
 
         stage.ask("topic alter out -c cleanup.policy=compact");
+        // The record fails again.
         stage.run(true, program).await;
         let results = stage.output().await;
-        let note = "skipped 1 record (in/0@2): a partial result";
+        let note = "skipped 1 record (in/0@1): an old result of a window";
         stage.replay([0, 0, 1], &[note]).await;
         stage.run(false, program).await;
         assert_eq!(stage.output().await, results);
@@ -323,14 +308,14 @@ async fn a_record_goes_back_only_if_deduplicate_has_not_seen_it() {
     let stage = Stage::with(&["in", "out"]).await;
     stage.send("in", &["a=!1", "b=two"]).await;
     stage.run(true, firsts).await;
-    let note = "skipped 1 record (in/0@1): the step that failed is behind `deduplicate`";
+    let note = "skipped 1 record (in/0@1): a stateful operator before the failure";
     stage.replay([1, 0, 1], &[note]).await;
     stage.run(false, firsts).await;
     assert_eq!(stage.output().await, "a=1");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_fits_its_topic_only_compressed_goes_back_compressed() {
+async fn a_record_that_fits_its_input_only_compressed_is_replayed() {
     let stage = Stage::with(&["in -c max.message.bytes=10000"]).await;
     let large = "x".repeat(100_000);
     stage.send("in", &["a=!1"]).await;
@@ -343,39 +328,6 @@ async fn a_record_that_fits_its_topic_only_compressed_goes_back_compressed() {
     stage.replay([3, 0, 0], &[]).await;
     stage.run(false, copies).await;
     assert!(stage.output().await == format!("a=1 b={large} c=3"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_record_that_its_topic_refuses_waits_for_a_later_replay_and_blocks_no_other() {
-    let stage = Stage::with(&["in", "more"]).await;
-    let large = String::from_iter((0..2_000).map(|number| (number * 7_919).to_string()));
-    stage.send("more", &["a=!1"]).await;
-    stage.send("in", &[&format!("b=!{large}"), "c=!3"]).await;
-    stage.run(true, merges).await;
-    stage.ask("topic delete more");
-    stage.ask("topic alter in -c max.message.bytes=2000");
-    let notes = [
-        "skipped 1 record (more/0@0): the topic or its partition does not exist; the next replay",
-        "skipped 1 record (in/0@0): larger than the topic's max.message.bytes",
-    ];
-    stage.replay([1, 0, 2], &notes).await;
-    stage.replay([0, 0, 2], &notes).await;
-
-    stage.ask("topic create more");
-    stage.ask("topic alter in -c message.timestamp.before.max.ms=1");
-    let note = "skipped 1 record (in/0@0): older than the topic's message.timestamp.before.max.ms";
-    // The new topic does not have the original.
-    stage
-        .replay_with("--unverified send", [1, 0, 1], &[note])
-        .await;
-    stage.ask(
-        "topic alter in -c max.message.bytes=1MiB -c message.timestamp.before.max.ms=86400000",
-    );
-    stage.replay([1, 0, 0], &[]).await;
-    stage.replay([0, 0, 0], &[]).await;
-    assert_eq!(rows(&stage.cluster, "more").await, "a=!1");
-    let end = stage.cluster.admin().high_watermark("in", 0).await;
-    assert_eq!(end.unwrap().0, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]

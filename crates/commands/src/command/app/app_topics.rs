@@ -26,6 +26,11 @@ fn is_reserved(app: &str, name: &str) -> bool {
     let fixed = [topics::plan, topics::late, topics::dead];
     fixed.iter().any(|topic| topic(app) == name)
         || topics::parse_watermarks(name).is_some_and(|(of, _)| of == app)
+        || is_retry_topic(app, name)
+}
+
+pub(super) fn is_retry_topic(app: &str, name: &str) -> bool {
+    topics::parse_retry(name).is_some_and(|(of, _)| of == app)
 }
 
 /// The state logs and the moved topics that a plan names.

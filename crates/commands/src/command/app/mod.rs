@@ -1,30 +1,24 @@
 //! `highwater app`: list, describe, reset, savepoint, restore, resume, late, dead, delete.
 
 mod app_topics;
-mod copies;
-mod dead_reader;
 mod delete;
 mod describe;
 mod held_events;
+mod ledger;
 mod letter;
 mod list;
-mod progress;
-mod reach;
 mod replay;
-mod rereading;
 mod rescale;
 mod reset;
 mod restore;
 mod resume;
 mod rows;
-mod saved_dead;
 mod savepoint;
 mod savepoint_file;
 mod set_aside;
 mod skip;
 mod stage_time;
 mod stored;
-mod target;
 mod warnings;
 
 use clap::Subcommand;
@@ -51,13 +45,13 @@ pub(crate) enum Command {
     Resume(resume::Options),
     /// Show the events that came too late
     Late(set_aside::Options),
-    /// Show the records that could not be processed, or send them back
+    /// Show the records that could not be processed, or retry them
     Dead {
         #[command(flatten)]
         options: set_aside::Options,
 
-        /// Append each record to the partition that it came from, once. Other readers of that topic
-        /// see it again too. A record that could overwrite a newer row is skipped
+        /// Give each record once to the outputs and operators that have missed it. A record that
+        /// could overwrite a newer row, or be processed twice, is skipped
         #[arg(long, conflicts_with = "count")]
         replay: bool,
 

@@ -66,6 +66,7 @@ impl Rescaling {
                 {
                     input.partitions = tasks;
                     resized.insert(input.topic.clone());
+                    resized.insert(topics::retry(app, &input.topic));
                 }
             }
         }
@@ -109,9 +110,15 @@ impl Rescaling {
     /// The records to write for a saved one.
     pub(super) fn place(
         &mut self,
-        record: SavedRecord,
+        mut record: SavedRecord,
         line: u64,
     ) -> Result<Vec<SavedRecord>, String> {
+        if topics::parse_retry(&record.topic).is_some() {
+            if self.resized.contains(&record.topic) {
+                record.partition = task_of(record.key.as_ref().map(|key| &key.0[..]), self.tasks);
+            }
+            return Ok(vec![record]);
+        }
         let is_changelog = self.plan.input(&record.topic).is_none();
         if !is_changelog || !held_events::is_of_sorter(&record) {
             return Ok(self.place_by_key(record).into_iter().collect());

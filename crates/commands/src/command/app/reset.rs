@@ -12,9 +12,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::app_topics::existing_topics;
-use super::progress::Progress;
-use super::reach::moves_changes;
-use super::rereading::{REREADINGS_KEY, Rereading};
+use super::ledger::{Ledger, REWINDS_KEY};
 use super::stored::{StoredApp, or_no_group};
 use super::warnings::Warnings;
 use crate::confirm::Consent;
@@ -57,25 +55,6 @@ struct Change {
     starts: Vec<Start>,
     /// What the plan topic holds afterwards.
     left: [(&'static str, Value); 2],
-    /// Whether the app reads events again.
-    has_events: bool,
-}
-
-impl Change {
-    /// The app skips a copy whose original it reads again, if the copy names that original.
-    async fn warn_of_copies(&self, admin: &Admin, warnings: &mut Warnings<'_>) {
-        if !self.has_events {
-            return;
-        }
-        // A reset needs no permission on the replay's group.
-        let progress = Progress::read(admin, &self.app).await;
-        if progress.is_ok_and(|it| it.has_copies && it.is_unmarked(0)) {
-            warnings.note(
-                "warning: a replay of 0.1.1 may have appended copies of dead records to the input. \
-                 Where the app reads both a record and such a copy, it processes the record twice",
-            );
-        }
-    }
 }
 
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
@@ -88,7 +67,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     if options.consent.is_awaited(context) {
         change = prepare(&options, context, &client, &mut warnings, &what).await?;
     }
-    reset(&client, &change.app, &change.starts, &change.left)
+    reset(&client, &mut change.app, &change.starts, &change.left)
         .await
         .map_err(|error| explain(&what, &error).remedy("run the command again"))?;
     let starts = change.starts;
@@ -108,7 +87,9 @@ async fn prepare(
 ) -> Result<Change, Failure> {
     let admin = client.admin();
     let app = StoredApp::get_stopped(context, client, &options.app, what).await?;
-    let (mut reread, mut has_events) = (BTreeMap::new(), false);
+    let mut reread = BTreeMap::new();
+    let mut recreated = BTreeSet::new();
+    let mut has_events = false;
     let (plan, mut kept, mut starts) = (app.plan(what)?, Vec::new(), Vec::new());
     let tables = plan.known_inputs().filter(|input| input.is_table);
     let tables = Vec::from_iter(tables.map(|input| input.topic.clone()));
@@ -136,7 +117,13 @@ async fn prepare(
         let is_read_again = found.iter().any(|at| at.nearest_held() < at.held.end);
         has_events |= is_read_again && (!is_table || moves_changes(&plan));
         let offsets = Vec::from_iter(found.iter().map(Position::nearest_held));
-        reread.insert(topic.clone(), (input.id.to_string(), offsets));
+        reread.insert(topic.clone(), offsets);
+        if plan
+            .input(topic)
+            .is_some_and(|it| it.id != input.id.to_string())
+        {
+            recreated.insert(topic.clone());
+        }
     }
     for input in kept.iter().filter(|input| input.has_grown) {
         let warning = format!(
@@ -146,20 +133,36 @@ async fn prepare(
         );
         warnings.note(&warning);
     }
-    let rereadings = Rereading::after_reset(&admin, &app, &plan, reread, has_events).await;
-    let rereadings = rereadings.map_err(|error| explain(what, &error))?;
-    let left = [
-        (INPUTS_KEY, json!(kept)),
-        (REREADINGS_KEY, json!(rereadings)),
-    ];
-    let change = Change {
-        app,
-        starts,
-        left,
-        has_events,
+    if has_events {
+        warn_of_copies(&admin, &app, warnings).await;
+    }
+    let ledger = Ledger::without_progress(&admin, &app).await;
+    let ledger = ledger.map_err(|error| explain(what, &error))?;
+    let rewinds = ledger.after_reset(&app, reread, &recreated, has_events);
+    let left = [(INPUTS_KEY, json!(kept)), (REWINDS_KEY, json!(rewinds))];
+    Ok(Change { app, starts, left })
+}
+
+/// Says nothing to a user without permission on the replay group, which a reset does not need.
+pub(super) async fn warn_of_copies(admin: &Admin, app: &StoredApp, warnings: &mut Warnings<'_>) {
+    let ledger = Ledger::read(admin, app).await;
+    if ledger.is_ok_and(|ledger| ledger.has_copies()) {
+        warnings.note(
+            "warning: a replay of release 0.1 may have appended copies of dead records to the \
+             inputs. Where the app reads both a record and its copy, it processes the record twice",
+        );
+    }
+}
+
+/// Whether the changes of a table may reach a repartition topic as events. The plan that a reset
+/// leaves does not tell.
+fn moves_changes(plan: &Plan) -> bool {
+    let moves_events = |output: &String| {
+        let input = plan.input(output);
+        input.is_some_and(|input| input.moved_format.is_some() && !input.is_table)
     };
-    change.warn_of_copies(&admin, warnings).await;
-    Ok(change)
+    let mut stages = plan.stages.iter().filter(|stage| stage.has_step("changes"));
+    plan.stages.is_empty() || stages.any(|stage| stage.outputs.iter().any(moves_events))
 }
 
 /// What the app must still know of an input after the reset.
@@ -202,7 +205,7 @@ async fn inputs(
 /// `left` is what the plan topic holds afterwards.
 async fn reset(
     client: &Client,
-    app: &StoredApp,
+    app: &mut StoredApp,
     starts: &[Start],
     left: &[(&str, Value)],
 ) -> Result<(), Error> {
@@ -240,10 +243,11 @@ pub(super) async fn write_plan(
 pub(super) async fn discard_state(
     client: &Client,
     producer: &Producer,
-    app: &StoredApp,
+    app: &mut StoredApp,
     left: &[(&str, Value)],
 ) -> Result<(), Error> {
     let admin = client.admin().override_owner();
+    app.refresh_retry_topics(&admin).await?;
     let kept = [topics::plan, topics::late, topics::dead].map(|topic| topic(&app.name));
     for topic in app
         .topics

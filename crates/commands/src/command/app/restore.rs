@@ -10,12 +10,12 @@ use highwater_client::{
 };
 use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{PLAN_KEY, Plan, UNFINISHED, expired_deletes_cause, progress, topics};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::app_topics::existing_topics;
-use super::rereading::{REREADINGS_KEY, Reread, Rereading, reread_ranges};
+use super::ledger::{Ledger, REWINDS_KEY};
 use super::rescale::Rescaling;
-use super::reset::{discard_state, write_plan};
+use super::reset::{discard_state, warn_of_copies, write_plan};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
 use super::stored::{StoredApp, or_no_group};
 use super::warnings::Warnings;
@@ -87,19 +87,15 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     if options.consent.is_awaited(context) {
         found = look_up(context, &client, &mut head, &mut warnings, &what).await?;
     }
-    let (app, inputs) = found;
+    let (mut app, inputs) = found;
 
     let failure = |error| explain(&what, &error).remedy("run the command again");
     let producer = client
         .producer()
         .max_batch_bytes(highwater_streams_plan::MAX_WRITE_BYTES);
     let producer = producer.override_owner().build().map_err(failure)?;
-    let cleared = clear(&client, &producer, app.as_ref(), &head, inputs.clone()).await;
+    let cleared = clear(&client, &producer, app.as_mut(), &head, inputs).await;
     cleared.map_err(failure)?;
-    let rereads = reread_ranges(&client.admin(), &head.plan, &inputs).await;
-    let rereads = rereads.map_err(failure)?;
-    // A replay may have committed until the restore began.
-    warn_of_dead_records(&client.admin(), app.as_ref(), &head, &mut warnings).await;
     for misplaced in [true, false].into_iter().skip(usize::from(!has_misplaced)) {
         let (_, mut file) = Reader::open(path).map_err(unreadable)?;
         while let Some(records) =
@@ -115,7 +111,6 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         let last = rescaling.finish(&mut head);
         send(&producer, last).await.map_err(failure)?;
     }
-    head.plan.rereads.extend(rereads);
     finish(&client, &producer, &head).await.map_err(failure)?;
     context.answer(
         || format!("restored app {}\n", head.app),
@@ -165,7 +160,7 @@ async fn look_up(
     head: &mut Head,
     warnings: &mut Warnings<'_>,
     what: &str,
-) -> Result<(Option<StoredApp>, BTreeMap<String, Reread>), Failure> {
+) -> Result<(Option<StoredApp>, BTreeMap<String, Vec<u64>>), Failure> {
     let admin = client.admin();
     let found = StoredApp::find(context, client, &head.app).await;
     let app = found.map_err(|error| explain(what, &error))?;
@@ -173,36 +168,22 @@ async fn look_up(
         app.require_stopped_and_whole(&admin, what).await?;
     }
     let inputs = check_inputs(&admin, head, warnings, what).await?;
-    warn_of_dead_records(&admin, app.as_ref(), head, warnings).await;
-    Ok((app, inputs))
-}
-
-async fn warn_of_dead_records(
-    admin: &Admin,
-    app: Option<&StoredApp>,
-    head: &Head,
-    warnings: &mut Warnings<'_>,
-) {
-    let Some(dead) = &head.dead else {
-        return;
-    };
-    if dead.has_lost_records(app) {
+    let mut ledger = Ledger::default();
+    if let Some(app) = &app {
+        warn_of_copies(&admin, app, warnings).await;
+        let current = Ledger::without_progress(&admin, app).await;
+        ledger = current.map_err(|error| explain(what, &error))?;
+    }
+    if let Some(saved) = &head.dead
+        && saved.has_pending()
+        && !saved.has_same_topic(&ledger)
+    {
         warnings.note(
             "warning: the dead topic was deleted, so the records that may have waited for a replay \
              at the savepoint are gone",
         );
     }
-    match app {
-        Some(app) if dead.may_double(admin, app).await => warnings.note(
-            "warning: a replay may have appended copies of records that the saved state has \
-             processed, or has yet to read. The app then processes such a record twice",
-        ),
-        Some(_) => {}
-        None => warnings.note(
-            "note: the app was deleted. If a record has failed and was replayed after the \
-             savepoint, the app processes it twice",
-        ),
-    }
+    Ok((app, inputs))
 }
 
 /// Only a task's offsets say that it has yet to fill a step, and other tasks would not have them.
@@ -236,7 +217,7 @@ async fn check_inputs(
     head: &mut Head,
     warnings: &mut Warnings<'_>,
     what: &str,
-) -> Result<BTreeMap<String, Reread>, Failure> {
+) -> Result<BTreeMap<String, Vec<u64>>, Failure> {
     let refusal = |why: String| {
         Failure::new(what, format!("{why}; nothing was done"))
             .remedy("use a newer savepoint, or: highwater app reset")
@@ -286,7 +267,7 @@ async fn check_inputs(
             let warned = warn_of_expired_deletes(admin, name, &offsets, warnings).await;
             warned.map_err(|error| explain(what, &error))?;
         }
-        inputs.insert(name.clone(), (input.id.clone(), offsets));
+        inputs.insert(name.clone(), offsets);
     }
     Ok(inputs)
 }
@@ -310,9 +291,9 @@ async fn warn_of_expired_deletes(
 async fn clear(
     client: &Client,
     producer: &Producer,
-    app: Option<&StoredApp>,
+    app: Option<&mut StoredApp>,
     head: &Head,
-    inputs: BTreeMap<String, Reread>,
+    inputs: BTreeMap<String, Vec<u64>>,
 ) -> Result<(), Error> {
     let (admin, plan_topic) = (client.admin().override_owner(), topics::plan(&head.app));
     // A reset that follows instead of a second restore needs the inputs.
@@ -325,29 +306,44 @@ async fn clear(
     for topic in plans.into_iter().filter(|_| app.is_none()) {
         admin.create_topic(new_topic(topic)).await?;
     }
-    let rereadings = match (app, &head.dead) {
-        (Some(app), Some(dead)) => dead.rereadings(&admin, app, inputs).await?,
-        (Some(app), None) => Rereading::after_reset(&admin, app, &head.plan, inputs, true).await?,
-        (None, _) => Vec::new(),
-    };
     write_plan(producer, &head.app, &unfinished).await?;
     // This fails if a copy has started meanwhile.
     or_no_group(admin.delete_group(&head.app).await)?;
     if let Some(app) = app {
-        let left = [
-            (PLAN_KEY, json!(unfinished)),
-            (REREADINGS_KEY, json!(rereadings)),
-        ];
+        let rewinds = restore_ledger(&admin, app, head, inputs).await?;
+        let left = [(PLAN_KEY, json!(unfinished)), (REWINDS_KEY, rewinds)];
         discard_state(client, producer, app, &left).await?;
-        // Only the new list makes a replay look for the copies of the records that this rewinds.
-        if let Some(dead) = &head.dead {
-            dead.rewind_replay(&admin, app).await?;
-        }
     }
     for topic in others {
         admin.create_topic(new_topic(topic)).await?;
     }
     Ok(())
+}
+
+/// Makes the dead letters wait that waited at the savepoint. Returns the new list of rewinds.
+async fn restore_ledger(
+    admin: &Admin,
+    app: &StoredApp,
+    head: &Head,
+    inputs: BTreeMap<String, Vec<u64>>,
+) -> Result<Value, Error> {
+    let current = Ledger::read(admin, app).await?;
+    let Some(saved) = head.dead.as_ref().filter(|_| app.dead().is_some()) else {
+        return Ok(json!(current.after_reset(
+            app,
+            inputs,
+            &BTreeSet::new(),
+            true
+        )));
+    };
+    let restored = current.restored(saved);
+    let commit = restored.to_commit(app);
+    if commit != current.to_commit(app) {
+        admin
+            .set_group_commits(&app.replay_group(), &[commit])
+            .await?;
+    }
+    Ok(json!(restored.rewinds()))
 }
 
 fn new_topic(saved: &SavedTopic) -> NewTopic {

@@ -11,8 +11,8 @@ use highwater_streams_plan::{Plan, VERSION, topics};
 use highwater_terminal::counted;
 use serde_json::json;
 
-use super::app_topics::{existing_topics, step_topics};
-use super::saved_dead::SavedDead;
+use super::app_topics::{existing_topics, is_retry_topic, step_topics};
+use super::ledger::Ledger;
 use super::savepoint_file::{Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
 use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;
@@ -58,14 +58,18 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
         return Err(Failure::new(&what, why).remedy("name a new file"));
     }
     let client = context.connect(&what).await?;
-    let app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
+    let mut app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
     let plan = plan_to_save(&app, &what)?;
-    let commits = async || or_no_group(client.admin().commits(&app.name).await).map_err(failure);
+    let commits = async || or_no_group(client.admin().commits(&options.app).await).map_err(failure);
     let before = commits().await?;
     let existing = existing_topics(&client.admin(), &plan).await;
     let existing = existing.map_err(failure)?;
-    let dead = SavedDead::of(&client.admin(), &app).await;
-    let head = head(&app, plan, &before, &existing, dead.map_err(failure)?);
+    let dead = Ledger::read(&client.admin(), &app).await.map_err(failure)?;
+    // A replay creates its topics before it commits, so these have all that the ledger has passed.
+    app.refresh_retry_topics(&client.admin())
+        .await
+        .map_err(failure)?;
+    let head = head(&app, plan, &before, &existing, dead);
     let mut file = Writer::beside(path).map_err(unwritable)?;
     file.line(&head).map_err(unwritable)?;
     let mut records = 0;
@@ -128,7 +132,7 @@ fn plan_to_save(app: &StoredApp, what: &str) -> Result<Plan, Failure> {
 
 /// Whether another command has changed the app since `head` was made.
 async fn is_overtaken(client: &Client, app: &StoredApp, head: &Head) -> Result<bool, Error> {
-    let dead = SavedDead::of(&client.admin(), app).await?;
+    let dead = Ledger::read(&client.admin(), app).await?;
     Ok(Some(dead) != head.dead || app.has_changed(client).await?)
 }
 
@@ -137,10 +141,11 @@ fn head(
     plan: Plan,
     commits: &GroupCommits,
     existing: &[TopicSummary],
-    dead: SavedDead,
+    dead: Ledger,
 ) -> Head {
     let mut names = step_topics(&app.name, &plan);
     names.insert(topics::plan(&app.name));
+    let is_retry = |topic: &str| is_retry_topic(&app.name, topic) && app.topic(topic).is_some();
     let is_moved = |topic: &str| {
         plan.input(topic)
             .is_some_and(|it| it.moved_format.is_some())
@@ -154,7 +159,7 @@ fn head(
     let offsets = commits.offsets.iter().map(|(of, commit)| SavedOffset {
         topic: of.topic.to_string(),
         partition: of.partition,
-        offset: if is_moved(&of.topic) {
+        offset: if is_moved(&of.topic) || is_retry(&of.topic) {
             0
         } else {
             commit.offset.0
@@ -163,12 +168,14 @@ fn head(
         former_input: former_input(&of.topic),
     });
     let topics = app.topics.iter();
-    let topics = topics.filter(|topic| names.contains(&topic.name));
+    let topics = topics.filter(|topic| names.contains(&topic.name) || is_retry(&topic.name));
     Head {
         savepoint: plan.version,
         app: app.name.clone(),
         offsets: offsets
-            .filter(|it| plan.input(&it.topic).is_some() || it.former_input.is_some())
+            .filter(|it| {
+                plan.input(&it.topic).is_some() || it.former_input.is_some() || is_retry(&it.topic)
+            })
             .collect(),
         topics: topics.map(saved_topic).collect(),
         plan,

@@ -17,7 +17,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tempfile::NamedTempFile;
 
-use super::saved_dead::SavedDead;
+use super::ledger::Ledger;
 
 /// Begins the name of a file that is being written. A command that is killed leaves it.
 const UNFINISHED: &str = "unfinished-savepoint-";
@@ -31,12 +31,12 @@ pub(super) struct Head {
     pub(super) savepoint: u32,
     pub(super) app: String,
     pub(super) plan: Plan,
-    /// In a moved topic the offset is 0, because only unread records are saved.
+    /// In a moved topic or a retry topic the offset is 0, because only unread records are saved.
     pub(super) offsets: Vec<SavedOffset>,
-    /// The plan topic, the state logs and the moved topics.
+    /// The plan topic, the state logs, the moved topics and the retry topics.
     pub(super) topics: Vec<SavedTopic>,
     /// Without it, a restore counts for a replay as a reset to `offsets`.
-    pub(super) dead: Option<SavedDead>,
+    pub(super) dead: Option<Ledger>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use highwater_client::{
-    Admin, ApiError, Client, Error, Isolation, Reason, StartOffset, TopicDescription,
-};
+use highwater_client::{Admin, ApiError, Client, Error, Reason, StartOffset, TopicDescription};
 use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{
     HALT_KEY, PLAN_KEY, Plan, TaskReport, UNFINISHED, task_of_key, topics,
@@ -12,7 +10,7 @@ use highwater_streams_plan::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::app_topics::{is_internal, owned_topics, step_topics};
+use super::app_topics::{is_internal, is_retry_topic, owned_topics, step_topics};
 use super::rows;
 use crate::context::CommandContext;
 use crate::explain::explain;
@@ -119,15 +117,28 @@ impl StoredApp {
 
     /// Whether an upgrade, a reset or a restore has begun since the app was looked up.
     pub(super) async fn has_changed(&self, client: &Client) -> Result<bool, Error> {
-        let place = (topics::plan(&self.name), 0);
-        let mut reader =
-            rows::reader(client, &place, self.records_end, Isolation::Committed).await?;
+        Ok(!self.later_plans(client).await?.is_empty())
+    }
+
+    /// Whether a reset or a restore has begun since the app was looked up.
+    pub(super) async fn has_been_rewound(&self, client: &Client) -> Result<bool, Error> {
+        let plans = self.later_plans(client).await?;
+        Ok(plans
+            .iter()
+            .any(|plan| plan.is_null() || plan["version"] == UNFINISHED))
+    }
+
+    /// The plans that were stored since the app was looked up, with `null` for a deletion.
+    async fn later_plans(&self, client: &Client) -> Result<Vec<Value>, Error> {
+        let topic = topics::plan(&self.name);
+        let mut reader = rows::reader(client, &topic, 0, self.records_end).await?;
+        let mut plans = Vec::new();
         while let Some(record) = reader.next_until_end().await? {
             if record.key.as_deref() == Some(PLAN_KEY.as_bytes()) {
-                return Ok(true);
+                plans.push(record.json().unwrap_or_default());
             }
         }
-        Ok(false)
+        Ok(plans)
     }
 
     /// What the tasks of a plan reported last, in its order. The work depends on the reports that
@@ -151,6 +162,16 @@ impl StoredApp {
         self.topics.iter().find(|topic| topic.name == name)
     }
 
+    /// Looks up its retry topics again. A replay can add one at any time, also to a stopped app.
+    pub(super) async fn refresh_retry_topics(&mut self, admin: &Admin) -> Result<(), Error> {
+        let mut current = owned_topics(admin, &self.name).await?;
+        current.retain(|topic| is_retry_topic(&self.name, &topic.name));
+        self.topics
+            .retain(|topic| !is_retry_topic(&self.name, &topic.name));
+        self.topics.extend(current);
+        Ok(())
+    }
+
     /// Its dead topic, which it creates when it first needs it.
     pub(super) fn dead(&self) -> Option<&TopicDescription> {
         self.topic(&topics::dead(&self.name))
@@ -159,14 +180,6 @@ impl StoredApp {
     /// Whether its late or dead topic exists. It writes there also if a user has made the topic.
     pub(super) async fn has_set_aside(&self, admin: &Admin, topic: &str) -> Result<bool, Error> {
         Ok(self.topic(topic).is_some() || admin.topics().await?.iter().any(|it| it.name == topic))
-    }
-
-    /// Where its dead topic ends, as confirmed by the leader; 0 if it has none.
-    pub(super) async fn dead_end(&self, admin: &Admin) -> Result<u64, Error> {
-        match self.dead() {
-            Some(dead) => Ok(admin.high_watermark(&dead.name, 0).await?.0),
-            None => Ok(0),
-        }
     }
 
     /// The group whose offsets say which dead records were replayed. Brokers know its name, and do

@@ -42,7 +42,7 @@ fn the_operators_before_a_sorter_keep_a_record_whether_or_not_it_was_held() {
 }
 
 #[test]
-fn a_record_that_panics_in_two_branches_is_dropped_in_both_and_has_one_dead_letter() {
+fn a_record_that_panics_in_two_branches_is_dropped_in_both_and_has_a_dead_letter_for_each() {
     for is_held in [false, true] {
         let [events, rows, first, second] =
             ["events", "rows", "first", "second"].map(Topic::<u32, u32>::json);
@@ -63,7 +63,8 @@ fn a_record_that_panics_in_two_branches_is_dropped_in_both_and_has_one_dead_lett
         driver.finish();
         assert_eq!(driver.output(&first).take(), [(0, 1), (0, 2)]);
         assert_eq!(driver.output(&second).take(), [(0, 1), (0, 2)]);
-        assert_eq!(driver.dead().len(), 1);
+        let operators: Vec<_> = driver.dead().into_iter().map(|it| it.step).collect();
+        assert_eq!(operators, ["one", "two"]);
     }
 }
 
