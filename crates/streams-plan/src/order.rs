@@ -23,7 +23,7 @@ pub struct Position {
     /// [`OrderKey::cause`].
     pub offset: u64,
     /// The wall clock has decided when the event occurs. Such events follow all others of the same
-    /// cause, in the order of their arrival.
+    /// cause, in the order of their arrival. Only a straggler has a path then, which numbers it.
     pub by_clock: bool,
 }
 
@@ -54,6 +54,15 @@ impl Position {
         }
     }
 
+    /// The position of the events that the wall clock has put right after this one.
+    #[must_use]
+    pub const fn then_by_clock(self) -> Self {
+        Self {
+            by_clock: true,
+            ..self
+        }
+    }
+
     /// The position as a part of a path. The bytes compare as the positions do.
     pub fn to_bytes(self) -> [u8; POSITION_BYTES] {
         let mut bytes = [0; POSITION_BYTES];
@@ -65,10 +74,14 @@ impl Position {
         bytes
     }
 
-    /// Splits the path of an event at this position after the former positions that it begins with.
+    /// Splits the path of an event at this position after the part that belongs to its cause: the
+    /// former positions that it begins with, or the number of a straggler.
     #[inline]
     pub(crate) fn split_path(self, path: &[u8]) -> (&[u8], &[u8]) {
-        let mut has_former = self.input == Self::RESULT && self.offset % 2 == 1 && !self.by_clock;
+        if self.by_clock {
+            return (path, &[]);
+        }
+        let mut has_former = self.input == Self::RESULT && self.offset % 2 == 1;
         let mut length = 0;
         while has_former && let Some(former) = path[length..].first_chunk::<POSITION_BYTES>() {
             length += POSITION_BYTES;
@@ -96,5 +109,11 @@ impl OrderKey {
     #[inline]
     pub fn cause(&self) -> (Position, &[u8]) {
         (self.position, self.position.split_path(&self.path).0)
+    }
+
+    /// Whether a task has moved the event's record, because its own position had passed.
+    #[inline]
+    pub fn is_straggler(&self) -> bool {
+        self.position.by_clock && !self.path.is_empty()
     }
 }

@@ -48,10 +48,6 @@ impl Origin {
     pub(super) fn has_record(self) -> bool {
         self.record != u32::MAX
     }
-
-    pub(super) fn has_same_record(self, other: Self) -> bool {
-        self.has_record() && self.record == other.record
-    }
 }
 
 #[expect(clippy::cast_possible_truncation, reason = "a chunk is small")]

@@ -31,6 +31,7 @@ impl Task {
         if let Some(consumed) = self.gather_retries(most, now)? {
             return Ok(consumed);
         }
+        self.note_releases();
         let mut consumed = 0;
         let mut has_skipped_poison = false;
         loop {
@@ -90,7 +91,7 @@ impl Task {
         let input = &mut self.inputs[index];
         let (record, decoded) = input.pop();
         self.effects.counts.records += u64::from(!input.is_moved());
-        let (time, order) = match decoded {
+        let (time, mut order) = match decoded {
             Decoded::Event(time) => (time, order_at(input.position_of(&record, time, now))),
             Decoded::OrderedEvent(time, order) => (time, order),
             Decoded::Unreadable(cause) if !self.effects.plan.tolerance.leaves_failed_out => {
@@ -123,7 +124,9 @@ impl Task {
         };
         let has_panicked = self.effects.quarantine.has_panicked(&arrival);
         if !has_panicked || !self.effects.drops_at_source(input, &arrival)? {
-            input.source.accept(time, order, self.chunk.add(arrival));
+            self.place_straggler(index, &mut order);
+            let origin = self.chunk.add(arrival);
+            self.inputs[index].source.accept(time, order, origin);
         }
         Ok(has_panicked)
     }

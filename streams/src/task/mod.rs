@@ -20,6 +20,7 @@ mod retries;
 mod seal;
 mod sorter;
 mod step;
+mod stragglers;
 mod timing;
 
 use std::sync::Arc;
@@ -44,6 +45,7 @@ pub(crate) use self::seal::Commit;
 use self::seal::Sealed;
 pub(crate) use self::sorter::{Due, HeldEvents, Next, Sorter};
 pub(crate) use self::step::{Announce, Jobs, Occasion, Setup, Step};
+use self::stragglers::Branches;
 use crate::Time;
 use crate::error::{Result, catch_panic};
 use crate::host::Host;
@@ -139,6 +141,8 @@ pub(crate) struct Task {
     pub(crate) inputs: Vec<Input>,
     /// They have no part in the task's time.
     retries: Vec<RetryInput>,
+    /// One for each input.
+    branches: Vec<Branches>,
     steps: Vec<OpenStep>,
     /// One for each step of the stage, sources included.
     outlets: Vec<Outlet>,
@@ -233,6 +237,7 @@ impl Task {
             sealed: Sealed::default(),
             holds: Holds::new(),
             has_stale_holds: false,
+            branches: Vec::from_iter(inputs.iter().map(|it| Branches::of(planned_steps, it.step))),
             inputs,
         };
         task.resume(opening)

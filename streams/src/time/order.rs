@@ -10,10 +10,7 @@ use crate::Key;
 use crate::topic::key_bytes;
 
 /// The position of events that wait in no sorter, because the wall clock has decided about them.
-pub(crate) const AT_ONCE: Position = Position {
-    by_clock: true,
-    ..Position::MIN
-};
+pub(crate) const AT_ONCE: Position = Position::MIN.then_by_clock();
 
 /// A smaller index takes one byte of a path. A larger one follows this byte in eight.
 const LARGE_INDEX: u8 = 0xFE;
@@ -26,6 +23,15 @@ pub(crate) fn order_at(position: Position) -> OrderKey {
     OrderKey {
         position,
         path: Box::default(),
+    }
+}
+
+/// The order key of a straggler that follows the events at `released`. The stragglers of a task
+/// have ascending numbers, so each is a cause of its own.
+pub(crate) fn straggler_at(released: Position, number: u64) -> OrderKey {
+    OrderKey {
+        position: released.then_by_clock(),
+        path: number.to_be_bytes().into(),
     }
 }
 
@@ -117,6 +123,9 @@ impl OrderKeys {
 
     #[inline]
     fn extend(self, cause: &OrderKey, push: impl FnOnce(&mut Vec<u8>)) -> OrderKey {
+        if cause.is_straggler() {
+            return cause.clone();
+        }
         let mut order = order_at(cause.position);
         if self.has_paths(cause) {
             let mut path = Vec::with_capacity(cause.path.len() + 1);

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use highwater_streams::{Aggregate, App, TestDriver, Time, Topic, Tumbling, at};
+use highwater_streams::{
+    Aggregate, App, Stored, Table, TestDriver, Time, Topic, Tumbling, Value, at,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::fixture::{Fixture, Texts, minutes, patient, seconds};
@@ -75,6 +77,61 @@ fn a_straggler_is_handled_at_once_and_counted_once() {
     test.send_to("other", "k", "c", "10:02");
     assert_eq!(last_row(&test), "bac");
     assert_eq!(test.driver.stragglers(), 1);
+}
+
+/// Sends `w`, and after a restart three stragglers.
+fn send_stragglers<W: Value + Stored>(test: &Fixture<W>) {
+    test.send_to("one", "k", "w", "10:05");
+    test.restart();
+    for value in ["x", "y", "z"] {
+        test.send_to("other", "k", value, "10:00");
+    }
+}
+
+fn with_count(events: &Texts, counts: &Table<String, u64>) -> Texts {
+    events.with_table(counts, |value, count| Some(format!("{value}={}", count?)))
+}
+
+#[test]
+fn each_straggler_finds_the_change_that_it_has_caused_and_no_later_one() {
+    let test = Fixture::of(|app| {
+        let events = merged(app);
+        with_count(&events.deduplicate(Duration::ZERO), &events.count())
+    });
+    send_stragglers(&test);
+    assert_eq!(test.take(), ["w=1", "x=2", "y=3", "z=4"]);
+    assert_eq!(test.driver.stragglers(), 3);
+}
+
+#[test]
+fn a_straggler_waits_for_its_change_while_another_operator_holds_that() {
+    let test = Fixture::of(|app| {
+        let events = merged(app);
+        // This table holds the join back until its watermark moves.
+        let slow = app.stream(&patient("slow")).sort_by_time().latest();
+        let counts = events.count().outer_join(&slow, |count, _| count.copied());
+        with_count(&events, &counts)
+    });
+    send_stragglers(&test);
+    test.restart();
+    assert_eq!(test.take(), [""; 0]);
+    test.send_to("slow", "k", "row", "10:06");
+    assert_eq!(test.take(), ["w=1", "x=2", "y=3", "z=4"]);
+    assert_eq!(test.driver.stragglers(), 3);
+}
+
+#[test]
+fn a_straggler_that_is_moved_for_a_lookup_is_on_time_for_its_window() {
+    let test = Fixture::of(|app| {
+        let events = merged(app);
+        with_count(&events, &events.count()).to(&Topic::text("counts"));
+        let windows = events.window(Tumbling::of(minutes(1)));
+        windows.reduce(concatenate).map(|window| window.value)
+    });
+    send_stragglers(&test);
+    test.send_to("other", "k", "!", "10:02");
+    assert_eq!(test.take(), ["xyz"]);
+    assert!(test.driver.late().is_empty());
 }
 
 #[test]

@@ -48,8 +48,8 @@ pub(super) struct First<'a> {
 }
 
 pub(super) enum Decision {
-    /// Release the first event, at this position if it cannot keep its own.
-    Event(Option<Position>),
+    /// Release the first event, with this order key if it cannot keep its own.
+    Event(Option<OrderKey>),
     Timer(Fired),
     Wait,
 }
@@ -131,6 +131,10 @@ impl Gate {
         &self.opened_at
     }
 
+    pub(super) fn released(&self) -> Position {
+        self.released.key.position
+    }
+
     pub(super) fn must_restart(&self) -> bool {
         self.must_restart
     }
@@ -203,8 +207,8 @@ impl Gate {
                 pass.hold();
                 return Some(Decision::Wait);
             }
-            let position = (waits == Waits::InArrivalOrder).then_some(AT_ONCE);
-            return Some(Decision::Event(position));
+            let order = (waits == Waits::InArrivalOrder).then(|| order_at(AT_ONCE));
+            return Some(Decision::Event(order));
         }
         let released = &self.released.key;
         match released.compare(first.order.position, first.is_left, &first.order.path) {
@@ -219,15 +223,12 @@ impl Gate {
         }
     }
 
-    /// The position for what the operator takes out of order. Its results build on all earlier
+    /// The order key for what the operator takes out of order. Its results build on all earlier
     /// ones, so a later sorter must not put them before those.
-    pub(super) fn overtake(&mut self) -> Position {
+    pub(super) fn overtake(&mut self) -> OrderKey {
         self.is_changed |= !self.released.has_overtaken;
         self.released.has_overtaken = true;
-        Position {
-            by_clock: true,
-            ..self.released.key.position
-        }
+        self.last_order()
     }
 
     /// The time and the position of the operator's first timer, if that is due.
@@ -301,11 +302,8 @@ impl Gate {
 
     pub(super) fn last_order(&self) -> OrderKey {
         let key = &self.released.key;
-        if self.released.has_overtaken {
-            return order_at(Position {
-                by_clock: true,
-                ..key.position
-            });
+        if self.released.has_overtaken && !key.position.by_clock {
+            return order_at(key.position.then_by_clock());
         }
         OrderKey {
             position: key.position,

@@ -14,12 +14,12 @@ mod queue;
 use highwater_streams_plan::held::block_prefix;
 
 pub(crate) use self::block::Sources;
-use self::gate::{Decision, First, Gate};
+use self::gate::{Decision, Gate};
 pub(crate) use self::gate::{Due, Fired};
 use self::queue::Queue;
 use super::{Event, Pass, Setup, Side, StateLog};
 use crate::error::{Error, Result};
-use crate::time::{OrderKey, order_at};
+use crate::time::{OrderKey, Position};
 use crate::topology::Waits;
 use crate::{BoxError, Key, Stored};
 
@@ -35,6 +35,8 @@ pub(crate) trait HeldEvents {
     fn committed(&mut self, evict: f64);
     /// An estimate of what the next flush writes.
     fn unwritten_bytes(&self) -> usize;
+    /// The greatest position that the operator has taken.
+    fn released(&self) -> Position;
 }
 
 /// What an operator with timers does next.
@@ -109,21 +111,12 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
             self.left.load_due(pass, &self.gate)?;
             self.right.load_due(pass, &self.gate)?;
             let first = match (self.left.first(pass), self.right.first(pass)) {
-                (Some(left), Some(right)) if left.order.cause() < right.order.cause() => {
-                    if self.awaits_own_change(&left, &right) {
-                        // The change must not wait for the frontier, since the straggler will not.
-                        match self.right.pop(pass, None) {
-                            Some(change) => return Ok(Some(Next::Event(Side::Right(change)))),
-                            None => continue,
-                        }
-                    }
-                    Some(left)
-                }
+                (Some(left), Some(right)) if left.order.cause() < right.order.cause() => Some(left),
                 (left, right) => right.or(left),
             };
             let is_left = first.as_ref().is_some_and(|first| first.is_left);
-            let position = match self.gate.decide(pass, first, due) {
-                Decision::Event(position) => position,
+            let order = match self.gate.decide(pass, first, due) {
+                Decision::Event(order) => order,
                 Decision::Timer(fired) => return Ok(Some(Next::Timer(fired))),
                 Decision::Wait => {
                     self.left.keep_rest(pass);
@@ -132,29 +125,14 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
                 }
             };
             let side = if is_left {
-                self.left.pop(pass, position).map(Side::Left)
+                self.left.pop(pass, order).map(Side::Left)
             } else {
-                self.right.pop(pass, position).map(Side::Right)
+                self.right.pop(pass, order).map(Side::Right)
             };
             if let Some(side) = side {
                 return Ok(Some(Next::Event(side)));
             }
         }
-    }
-
-    /// Whether the left event is a straggler, and an earlier operator has moved a result of its
-    /// record to a later position. A lookup must still come after that change.
-    #[inline]
-    fn awaits_own_change(&self, left: &First<'_>, right: &First<'_>) -> bool {
-        if !right.order.position.by_clock || left.is_held || right.is_held {
-            return false;
-        }
-        let Some(event) = self.left.arrived().next() else {
-            return false;
-        };
-        let arrived = self.right.arrived();
-        let mut moved = arrived.take_while(|change| change.order.position.by_clock);
-        moved.any(|change| change.origin.has_same_record(event.origin))
     }
 
     /// The order key of what the operator has taken last.
@@ -164,7 +142,7 @@ impl<K: Key, L: Stored, R: Stored> Sorter<K, L, R> {
 
     /// The order key for the results of a timer by the clock: after all results so far.
     pub(crate) fn order_by_clock(&mut self) -> OrderKey {
-        order_at(self.gate.overtake())
+        self.gate.overtake()
     }
 }
 
@@ -222,5 +200,9 @@ impl<K: Key, L: Stored, R: Stored> HeldEvents for Sorter<K, L, R> {
 
     fn unwritten_bytes(&self) -> usize {
         self.left.unwritten_bytes() + self.right.unwritten_bytes()
+    }
+
+    fn released(&self) -> Position {
+        self.gate.released()
     }
 }

@@ -124,6 +124,14 @@ impl<K: Key, V: Stored> Queue<K, V> {
                 };
             }
         }
+        if waits == Waits::ForWatermark {
+            // A straggler's window would close while it waited for its new position.
+            for event in events.iter_mut().filter(|it| it.order.is_straggler()) {
+                let stream_time = event.time + pass.step().disorder;
+                let last = Position::start_of(stream_time.as_millis(), Position::RESULT);
+                event.order.position = event.order.position.min(last.then_by_clock());
+            }
+        }
         if waits.sorts() {
             events.sort_by(|one, other| one.order.cmp(&other.order));
         }
@@ -133,11 +141,6 @@ impl<K: Key, V: Stored> Queue<K, V> {
     #[inline]
     pub(super) fn holds_nothing(&self) -> bool {
         self.runs.is_empty()
-    }
-
-    /// The events of this pass that are not released yet.
-    pub(super) fn arrived(&self) -> impl Iterator<Item = &Event<K, V>> {
-        self.arrived.iter()
     }
 
     #[inline]
@@ -201,21 +204,21 @@ impl<K: Key, V: Stored> Queue<K, V> {
         })
     }
 
-    /// Removes the first event, and gives it `position` if there is one. `None` if the event is
+    /// Removes the first event, and gives it `order` if there is one. `None` if the event is
     /// dropped, because it has made an operator panic.
     #[inline]
     pub(super) fn pop(
         &mut self,
         pass: &mut Pass<'_>,
-        position: Option<Position>,
+        order: Option<OrderKey>,
     ) -> Option<Event<K, V>> {
         let mut event = if self.first_run(pass).is_some() {
             self.pop_held(pass)
         } else {
             self.arrived.pop_front()
         };
-        if let (Some(event), Some(position)) = (&mut event, position) {
-            event.order = order_at(position);
+        if let (Some(event), Some(order)) = (&mut event, order) {
+            event.order = order;
         }
         event
     }
