@@ -32,7 +32,7 @@ async fn main() -> Result<(), BoxError> {
     }
     let query = setting("NEXMARK_QUERY", "q0");
     let app = queries::app(&query, &setting("NEXMARK_APP", &query));
-    let app = app.ok_or("the queries are q0, q1, q2, q5, q7, q8, q11 and dedup")?;
+    let app = app.ok_or("the queries are q0, q1, q2, q5, q7, q8, q11, dedup, reduce and lookup")?;
     support::main(app.workers(1), (0..count).map(events::event)).await
 }
 

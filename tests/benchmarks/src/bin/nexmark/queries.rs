@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use highwater_streams::aggregate::max;
-use highwater_streams::{App, Session, Sliding, Stored, Stream, Time, Topic, Tumbling, Value};
+use highwater_streams::{
+    App, Session, Sliding, Stored, Stream, Table, Time, Topic, Tumbling, Value,
+};
 use serde::{Deserialize, Serialize};
 
 use super::events::{Auction, Person};
@@ -56,6 +58,8 @@ pub(crate) fn app(query: &str, name: &str) -> Option<App> {
         "q8" => new_sellers(&app).to(&topic(&results)),
         "q11" => bids_per_session(&interests()).to(&topic(&results)),
         "dedup" => first_bids(&interests()).to(&Topic::json(&results)),
+        "reduce" => last_interests(&interests()).to(&topic(&results)),
+        "lookup" => sellers_of_bids(&app, &offers()).to(&topic(&results)),
         _ => return None,
     }
     Some(app)
@@ -130,4 +134,19 @@ fn first_bids(interests: &Stream<u64, Interest>) -> Stream<String, Interest> {
     interests
         .key_by(|interest| format!("{}/{}", interest.auction, interest.bidder))
         .deduplicate(WINDOW)
+}
+
+/// The auction on which each bidder has bid last. This depends on the order behind a repartition.
+fn last_interests(interests: &Stream<u64, Interest>) -> Table<u64, Interest> {
+    interests
+        .key_by(|interest| interest.bidder)
+        .reduce(|_, next| next)
+}
+
+/// The price of each bid, with the seller of its auction if that is known.
+fn sellers_of_bids(app: &App, offers: &Stream<u64, Offer>) -> Stream<u64, (u64, Option<u64>)> {
+    let auctions = app.table(&topic::<Auction>("auctions"));
+    offers.with_table(&auctions, |offer, auction| {
+        Some((offer.price, auction.map(|auction| auction.seller)))
+    })
 }
