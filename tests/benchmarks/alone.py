@@ -22,7 +22,7 @@ WORKLOADS = {
     "warm cache, decoded by the client": "consume",
 }
 WARM_UP_S = 2
-COLUMNS = ["MB/s", "of the disk's limit", "broker s/GB", "p99 ms", "withheld"]
+COLUMNS = ["MB/s", "of the disk's limit", "broker s/GB", "p99 ms", "CPU steal"]
 
 
 def one_broker(runs: int, seconds: int) -> dict[str, list[str]]:

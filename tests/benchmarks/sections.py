@@ -43,7 +43,7 @@ class Plan:
 
 
 def compared(ours: str, theirs: str, figures: Iterable[Figure]) -> str:
-    return table(["", ours, theirs, "ratio", "withheld"], map(Figure.cells, figures))
+    return table(["", ours, theirs, "ratio", "CPU steal"], map(Figure.cells, figures))
 
 
 def kafka_version(project: str = "kafka") -> str:
@@ -73,7 +73,7 @@ def host(plan: Plan) -> Blocks:
             limits.append(probe["limits"])
             withheld.append(during.cores())
     rows = [[name, spread([one[key] for one in limits])] for key, name in names.items()]
-    rows.append(["withheld", withheld_cell(withheld)])
+    rows.append(["CPU steal", withheld_cell(withheld)])
     java = run("java", "--version").splitlines()[0]
     method = f"{runs} runs of `highwater bench disk`.\nThe host has {plan.host}. Java is {java}."
     return {"host": plan.block(method, table(["limit of the machine", ""], rows))}
@@ -168,7 +168,7 @@ def latency_tails(plan: Plan) -> Blocks:
         tails.ABOVE_LIMITS: "one record in flight: p50 above a sync and a round trip, us",
     }
     rows = [[name, *(spread(case[key].ours) for case in cases)] for key, name in names.items()]
-    rows.append(["withheld", *(withheld_cell(case["records/s"].withheld) for case in cases)])
+    rows.append(["CPU steal", *(withheld_cell(case["records/s"].withheld) for case in cases)])
     columns = ["", "`steady`: one broker", "`replicated`: three brokers"]
     return {"tails": plan.block(f"{runs} runs of {seconds} s.", table(columns, rows))}
 
