@@ -18,6 +18,10 @@ use crate::topic::key_bytes;
 use crate::topology::{Mover, Needs};
 use crate::{BoxError, Key, Stored, Time, Value};
 
+/// A partition whose receiver sorts gets a mark after this many events, and not only at the commit.
+/// Otherwise the receiver would hold all events of a commit, and store most of them meanwhile.
+const EVENTS_PER_MARK: usize = 256;
+
 pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
     Mover {
         sink: Arc::new(move |_| {
@@ -25,7 +29,7 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
                 format: Format::new(&[]),
                 round_trips: RoundTrips::default(),
                 is_table,
-                sent: Vec::new(),
+                receivers: Vec::new(),
                 key: PhantomData,
             }))
         }),
@@ -133,9 +137,17 @@ struct Sender<K, V> {
     format: Format<V>,
     round_trips: RoundTrips,
     is_table: bool,
-    /// The last mark that this task sent to each partition since it opened, and whether it had lag.
-    sent: Vec<Option<(Mark, bool)>>,
+    /// By partition.
+    receivers: Vec<Receiver>,
     key: PhantomData<K>,
+}
+
+/// What a task has sent to one partition since it opened.
+#[derive(Clone, Default)]
+struct Receiver {
+    /// The last mark, and whether the task had lag.
+    mark: Option<(Mark, bool)>,
+    events_since_mark: usize,
 }
 
 impl<K: Key, V: Value + Stored> Sender<K, V> {
@@ -151,6 +163,7 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
                 check_state_key(key)?;
             }
             let partition = key.map_or(0, |key| partition_of_key(key, count));
+            self.receivers[partition as usize].events_since_mark += 1;
             value.clear();
             postcard::to_extend(&envelope(event, needs), &mut value)?;
             let start = value.len();
@@ -161,9 +174,13 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
         })
     }
 
-    /// Sends the bounds that the receivers need, if they have changed.
+    /// Sends the bounds that the receivers need, if they have changed and a mark is due.
     fn announce(&mut self, pass: &mut Pass<'_>) -> Result<(), BoxError> {
         let needs = pass.step().needs;
+        let is_for_all = pass.occasion == Occasion::Commit(Announce::Changes);
+        if !is_for_all && !needs.order {
+            return Ok(());
+        }
         let has_events = pass.partition() < pass.step().partitions;
         if !has_events || !(needs.carries_time() || needs.frontier) {
             return Ok(());
@@ -183,10 +200,17 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
             has_lag: pass.has_lag,
         })?;
         let now = pass.now.wall;
-        for (partition, sent) in (0..).zip(&mut self.sent) {
-            if std::mem::replace(sent, report) != report {
-                let (writer, _) = pass.writer(pass.target());
-                writer.write(partition, now, None, Some(&value), &[])?;
+        for (partition, receiver) in (0..).zip(&mut self.receivers) {
+            let is_due = is_for_all || receiver.events_since_mark >= EVENTS_PER_MARK;
+            if !is_due || receiver.mark == report {
+                continue;
+            }
+            receiver.mark = report;
+            receiver.events_since_mark = 0;
+            let (writer, _) = pass.writer(pass.target());
+            writer.write(partition, now, None, Some(&value), &[])?;
+            // This count delays the next announcement, which the marks among events must not do.
+            if is_for_all {
                 pass.count_mark();
             }
         }
@@ -196,14 +220,11 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
 
 impl<K: Key, V: Value + Stored> Step for Sender<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
-        if self.sent.is_empty() {
-            self.sent = vec![None; pass.writer(pass.target()).1 as usize];
+        if self.receivers.is_empty() {
+            self.receivers = vec![Receiver::default(); pass.writer(pass.target()).1 as usize];
         }
         self.send_events(pass)?;
-        if pass.occasion == Occasion::Commit(Announce::Changes) {
-            self.announce(pass)
-                .map_err(|error| Error::step("move", error))?;
-        }
-        Ok(())
+        self.announce(pass)
+            .map_err(|error| Error::step("move", error))
     }
 }
