@@ -177,11 +177,11 @@ impl Deploying<'_> {
 
     /// Waits until the takeover of another instance has ended, in whichever way.
     async fn await_takeover(&self, mut reading: Reading) -> Result<Outcome> {
+        let note = "this instance waits while another one takes the app over";
+        self.instance.board().absence = Some(note.to_owned());
         if !self.may_wait {
             return Ok(Outcome::MustWait);
         }
-        let note = "this instance waits while another one takes the app over";
-        self.instance.board().absence = Some(note.to_owned());
         let seen = reading.request.clone();
         let mut observer = Observer::default();
         while reading.request == seen {
@@ -194,6 +194,7 @@ impl Deploying<'_> {
         let instance = self.instance;
         let is_running = !leftovers::members(instance).await?.is_empty();
         if !self.may_wait && (is_running || draft.backfill.is_some()) {
+            takeover::report(instance, "checks the running instances");
             return Ok(Outcome::MustWait);
         }
         let is_start = self.last.is_none();

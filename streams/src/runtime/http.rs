@@ -100,7 +100,7 @@ fn obstacle(instance: &Instance) -> Option<String> {
     }
     let board = instance.board();
     if board.takeover.is_some() {
-        return board.absence.clone();
+        return board.activity();
     }
     let mut tasks = board.tasks.values();
     let is_restoring = tasks.any(|task| task.status.restore_records_left.is_some());

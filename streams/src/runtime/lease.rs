@@ -72,7 +72,7 @@ async fn beat(instance: Arc<Instance>, writer: PlanWriter, id: String) {
         let heartbeat = Heartbeat {
             id: id.clone(),
             number,
-            note: instance.board().absence.clone().unwrap_or_default(),
+            note: instance.board().activity().unwrap_or_default(),
         };
         if let Err(error) = writer.write(HEARTBEAT_KEY, &heartbeat).await {
             tracing::debug!(%error, "cannot write the heartbeat of a takeover");

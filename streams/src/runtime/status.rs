@@ -7,6 +7,7 @@ use std::time::Duration;
 use highwater_client::TopicPartition;
 use highwater_streams_plan::{TaskReport, TaskStatus};
 
+use super::Instance;
 use super::misplaced::{Finding, Findings};
 use crate::LateReason;
 use crate::task::{Counts, End, TaskId};
@@ -88,6 +89,8 @@ pub(super) struct Board {
     pub(super) tasks: BTreeMap<TaskId, TaskReport>,
     /// Why the instance stays out of the group.
     pub(super) absence: Option<String>,
+    /// The instance that runs a backfill for this one.
+    pub(super) backfill: Option<Arc<Instance>>,
     /// It stands by, because another program has taken the app over.
     pub(super) is_superseded: bool,
     /// The id of its takeover request, while that may be stored.
@@ -143,10 +146,30 @@ impl Board {
                 / self.busy_ratios.len().max(1) as f64,
             tasks: self.tasks.values().map(|it| it.status.clone()).collect(),
             steps: self.steps.values().cloned().collect(),
-            notes: notes.chain(self.absence.clone()).collect(),
+            notes: notes.chain(self.activity()).collect(),
             ready_standbys: standbys.filter(|(_, behind)| **behind == 0).count(),
             ..self.totals.clone()
         }
+    }
+
+    /// What the instance does instead of running tasks.
+    pub(super) fn activity(&self) -> Option<String> {
+        let Some(backfill) = &self.backfill else {
+            return self.absence.clone();
+        };
+        let board = backfill.board();
+        let records = board.totals.summary.records;
+        Some(board.absence.clone().unwrap_or_else(|| {
+            format!(
+                "this instance takes the app over, and backfills its new operators. It has read \
+                 {records} old records"
+            )
+        }))
+    }
+
+    pub(super) fn end_backfill(&mut self) {
+        self.absence = self.activity();
+        self.backfill = None;
     }
 
     pub(super) fn reports(&self) -> impl Iterator<Item = TaskReport> {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_client::{GroupCommits, TopicPartition};
+use highwater_streams_plan as stored;
 use highwater_streams_plan::takeover::Phase;
-use highwater_streams_plan::{self as stored};
 
 use super::deployment::Deployment;
 use super::draft::{Draft, Survey};
@@ -74,13 +74,16 @@ impl Takeover<'_> {
         let instance = self.instance;
         let mut is_drained = false;
         if self.lease.request().phase == Phase::Draining {
-            self.report("waits until the running instances have drained their repartition topics");
+            report(
+                instance,
+                "waits until the running instances have drained their repartition topics",
+            );
             is_drained = self.await_drain(&mut reading).await?;
             if !self.lease.close(&mut reading).await? {
                 return Ok(None);
             }
         }
-        self.report("waits until the running instances have left");
+        report(instance, "waits until the running instances have left");
         await_members(instance, false).await?;
 
         let mut survey = Survey::read(instance).await?;
@@ -107,11 +110,6 @@ impl Takeover<'_> {
         instance.board().takeover = None;
         backfill::clean_up(instance).await;
         Ok(Some(draft.deploy(instance, survey, self.is_start).await?))
-    }
-
-    fn report(&self, activity: &str) {
-        let note = format!("this instance takes the app over, and {activity}");
-        self.instance.board().absence = Some(note);
     }
 
     /// Waits until the inputs stand still and the repartition topics have no events. Returns false
@@ -148,6 +146,12 @@ impl Takeover<'_> {
         }
         Ok(None)
     }
+}
+
+/// Says in the instance's status what it is doing.
+pub(super) fn report(instance: &Instance, activity: &str) {
+    let note = format!("this instance takes the app over, and {activity}");
+    instance.board().absence = Some(note);
 }
 
 /// Waits until the group has members, or until it has none.

@@ -10,11 +10,10 @@ mod offsets;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use highwater_client::TopicPartition;
+use highwater_streams_plan as stored;
 use highwater_streams_plan::takeover::Request;
-use highwater_streams_plan::{self as stored};
 
 use self::offsets::Offsets;
 use super::deployment::{Deployment, catalog, sizes};
@@ -30,8 +29,6 @@ use crate::task::{self, Progress};
 use crate::time::Position;
 use crate::topology::{Backfill, Transfer};
 
-const REPORT_INTERVAL: Duration = Duration::from_millis(250);
-
 /// What the session of a backfill needs besides its plan.
 pub(super) struct BackfillRun {
     /// The session ends if the plan topic has another.
@@ -43,6 +40,8 @@ pub(super) struct BackfillRun {
 impl BackfillRun {
     /// All tasks must have made their last commit.
     pub(super) async fn copy_state(&self, session: &Session) -> Result<()> {
+        let note = "this instance takes the app over, and copies the state of its new operators";
+        session.instance.board().absence = Some(note.to_owned());
         copying::copy(session, &self.transfers).await
     }
 }
@@ -69,10 +68,9 @@ pub(super) async fn run(
     }
     let runner = instance.for_backfill();
     let deployment = Arc::new(deploy(&runner, backfill, lease, draft, survey).await?);
-    let ended = tokio::select! {
-        ended = session::run(&runner, &deployment, stores) => ended,
-        never = report(instance, &runner) => match never {},
-    };
+    instance.board().backfill = Some(Arc::clone(&runner));
+    let ended = session::run(&runner, &deployment, stores).await;
+    instance.board().end_backfill();
     match ended {
         Ok(end) => Ok(matches!(end, End::Stopped) && !instance.stop.is_cancelled()),
         Err(Error::Misplaced {
@@ -138,18 +136,6 @@ async fn committed_ends(
         }
     }
     Ok((ends, unread))
-}
-
-/// Keeps the instance's note up to date.
-async fn report(instance: &Instance, runner: &Instance) -> std::convert::Infallible {
-    loop {
-        let records = runner.status().summary.records;
-        instance.board().absence = Some(format!(
-            "this instance takes the app over, and backfills its new operators. It has read \
-             {records} old records"
-        ));
-        tokio::time::sleep(REPORT_INTERVAL).await;
-    }
 }
 
 /// Deletes the repartition topics in which an unfinished [`stored::Fill`] has left old records.

@@ -1,5 +1,6 @@
 //! Apps on real brokers.
 
+mod backfills;
 mod bounded_runs;
 mod calls;
 mod chains;
@@ -10,10 +11,10 @@ mod delivery;
 mod determinism;
 mod disk;
 mod failures;
-mod fills;
 mod generated;
 mod halts;
 mod inputs;
+mod killable;
 mod kills;
 mod many_tasks;
 mod misplaced;
@@ -27,6 +28,7 @@ mod rescaling;
 mod routes;
 mod savepoints;
 mod stored_format;
+mod takeovers;
 mod time;
 mod time_order;
 mod traffic;

@@ -1,13 +1,13 @@
-//! Upgrades that change the ways of events.
+//! Upgrades of a stopped app that change where the events in its repartition topics go.
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use highwater_client::Record;
+use highwater_streams::aggregate::sum;
 use highwater_streams::{App, Client, OnUnreadable, Topic, at};
 use tokio::sync::oneshot;
 
-use super::past::{attempt, command};
 use super::{Cluster, app, until};
 use crate::fixture::{minutes, text};
 
@@ -37,7 +37,7 @@ async fn a_step_neither_misses_nor_repeats_the_events_on_their_way_to_another() 
         cluster.run(counting(only_firsts, true)).await;
         assert_eq!(cluster.shown("out").await, "a=1");
         let error = started.unwrap_err().to_string();
-        assert!(error.contains("leads its events to other steps"), "{error}");
+        assert!(error.contains("miss them or get them twice"), "{error}");
         cluster.run(counting(!only_firsts, true)).await;
     }
 }
@@ -64,35 +64,6 @@ async fn a_start_waits_until_a_moved_topic_knows_the_outcome_of_its_last_transac
 }
 
 #[tokio::test]
-async fn the_way_of_old_records_stays_until_they_are_read() {
-    let program = |works: Option<bool>, only_firsts: bool| {
-        let app = app();
-        let mut events = app.stream(&text("in"));
-        events.to(&Topic::text("copy"));
-        if only_firsts {
-            events = events.deduplicate(minutes(1));
-        }
-        if let Some(works) = works {
-            let events = events.try_map(move |_| works.then_some(()).ok_or("a bad release"));
-            events.count().from_history().to(&Topic::json("out"));
-        }
-        app.unreadable(OnUnreadable::Stop)
-    };
-    let cluster = Cluster::new(1).await;
-    cluster.send(&["a"]).await;
-    cluster.run(program(None, false)).await;
-    let bad = program(Some(false), false);
-    cluster.assert_refused(bad, "a bad release").await;
-    let reason = "around `count` change while a new step still needs";
-    cluster
-        .assert_refused(program(Some(true), true), reason)
-        .await;
-    cluster.run(program(Some(true), false)).await;
-    cluster.run(program(Some(true), true)).await;
-    assert_eq!(cluster.shown("out").await, "a=1");
-}
-
-#[tokio::test]
 async fn steps_that_share_a_state_log_stay_together_when_one_of_their_inputs_grows() {
     let cluster = Cluster::new(1).await;
     cluster.create("other", 1).await;
@@ -114,19 +85,27 @@ async fn steps_that_share_a_state_log_stay_together_when_one_of_their_inputs_gro
     assert_eq!(cluster.shown("out").await, "a=4");
 }
 
-/// The `map` runs before the moved topic if both steps have it, and otherwise behind it.
-fn mapping(maps_both: bool, works: bool) -> App {
+/// Multiplies by ten before or behind the repartition topic.
+fn mapping(maps_first: bool, works: bool) -> App {
     let app = app();
-    let ones = app.stream(&text("in")).key_by(String::clone).map(|_| 1_u64);
-    let tens = ones.map(|number| number * 10);
-    let total = tens.fold(0_u64, move |total, number| {
+    let mut numbers = app
+        .stream(&text("in"))
+        .map(|_| 1_u64)
+        .key_by(|_| "a".to_owned());
+    if maps_first {
+        numbers = numbers.map(|number| number * 10);
+    }
+    numbers = numbers
+        .window_by_count(1, sum(u64::clone))
+        .in_arrival_order();
+    if !maps_first {
+        numbers = numbers.map(|number| number * 10);
+    }
+    let total = numbers.fold(0_u64, move |total, number| {
         assert!(works, "a bad release");
         *total += number;
     });
-    // Without a sorter, a record that panics is dropped for the count too, and may be replayed.
     total.in_arrival_order().to(&Topic::json("out"));
-    let counted = if maps_both { tens } else { ones };
-    counted.count();
     app.unreadable(OnUnreadable::Stop)
 }
 
@@ -134,63 +113,18 @@ fn mapping(maps_both: bool, works: bool) -> App {
 async fn the_events_in_a_moved_topic_pass_a_map_once() {
     let cluster = Cluster::new(1).await;
     cluster.run(mapping(true, true)).await;
-    for (maps_both, expected) in [(true, "a=10"), (false, "a=20")] {
+    for (maps_first, expected) in [(true, "a=10"), (false, "a=20")] {
         cluster.send(&["a"]).await;
-        let bad = mapping(maps_both, false);
+        let bad = mapping(maps_first, false);
         cluster.assert_refused(bad, "a bad release").await;
         let reason = "has a `map` on the other side";
         cluster
-            .assert_refused(mapping(!maps_both, true), reason)
+            .assert_refused(mapping(!maps_first, true), reason)
             .await;
-        cluster.run(mapping(maps_both, true)).await;
-        cluster.run(mapping(!maps_both, true)).await;
+        cluster.run(mapping(maps_first, true)).await;
+        cluster.run(mapping(!maps_first, true)).await;
         assert_eq!(cluster.shown("out").await, expected);
     }
-}
-
-const REPLAY: &str = "app dead app --replay";
-
-#[tokio::test]
-async fn a_dead_record_of_a_moved_topic_passes_a_map_once() {
-    for maps_both in [true, false] {
-        let cluster = Cluster::new(1).await;
-        cluster.run(mapping(true, true)).await;
-        cluster.send(&["a"]).await;
-        let bad = mapping(maps_both, false).unreadable(OnUnreadable::Dead);
-        cluster.run(bad).await;
-        cluster.run(mapping(!maps_both, true)).await;
-        let notes = attempt(&cluster, REPLAY).await.notes.concat();
-        cluster.run(mapping(!maps_both, true)).await;
-        assert_eq!(cluster.shown("out").await, "");
-        assert!(notes.contains("twice or never"), "{notes}");
-
-        cluster.run(mapping(maps_both, true)).await;
-        command(&cluster, REPLAY).await;
-        cluster.run(mapping(maps_both, true)).await;
-        assert_eq!(cluster.shown("out").await, "a=10");
-    }
-}
-
-#[tokio::test]
-async fn a_dead_record_waits_while_its_moved_topic_does_not_lead_to_a_step_that_stays() {
-    let program = |is_behind: bool, works: bool| {
-        let app = app();
-        let events = app.stream(&text("in"));
-        let moved = events.key_by(String::clone);
-        moved.count();
-        let checked = (if is_behind { moved } else { events }).fold(0_u64, move |count, _| {
-            assert!(works, "a bad release");
-            *count += 1;
-        });
-        checked.in_arrival_order().to(&Topic::json("out"));
-        app
-    };
-    let cluster = Cluster::new(1).await;
-    cluster.send(&["a"]).await;
-    cluster.run(program(true, false)).await;
-    cluster.run(program(false, true)).await;
-    let notes = attempt(&cluster, REPLAY).await.notes.concat();
-    assert!(notes.contains("twice or never"), "{notes}");
 }
 
 #[tokio::test]
@@ -215,11 +149,11 @@ async fn a_copy_that_was_out_of_the_group_does_not_join_a_program_with_other_rou
     thaw.send(()).unwrap();
     let status = old.await.unwrap();
     assert_eq!(status.tasks, []);
-    assert!(status.notes[0].contains("the events in app-fold-moved"));
+    assert!(status.notes[0].contains("stands by"));
 }
 
 #[tokio::test]
-async fn no_further_step_follows_one_that_still_gets_old_records() {
+async fn no_older_operator_gets_behind_one_whose_backfill_has_not_ended() {
     let program = |works: Option<bool>, only_firsts: bool| {
         let app = app();
         let mut events = app.stream(&text("in"));
@@ -239,7 +173,7 @@ async fn no_further_step_follows_one_that_still_gets_old_records() {
     cluster.run(program(None, false)).await;
     let bad = program(Some(false), false);
     cluster.assert_refused(bad, "a bad release").await;
-    let reason = "around `all` change while a new step still needs";
+    let reason = "`all` would reach operator `count` a second time";
     cluster
         .assert_refused(program(Some(true), true), reason)
         .await;
@@ -270,7 +204,7 @@ async fn an_output_neither_misses_nor_repeats_the_events_of_a_step_that_goes_or_
         cluster.run(program(only_firsts, true)).await;
         assert_eq!(cluster.records("out").await.len(), 1);
         let error = started.unwrap_err().to_string();
-        assert!(error.contains("leads its events to other steps"), "{error}");
+        assert!(error.contains("miss them or get them twice"), "{error}");
         cluster.run(program(!only_firsts, true)).await;
     }
 }

@@ -136,10 +136,9 @@ async fn upgrade(old: Program, new: Program, expected: &[(&str, u64)]) {
 
 fn waits_for_predecessor(status: &Status) -> bool {
     let mut notes = status.notes.iter();
-    notes.any(|note| note.contains("waits for the last commit"))
+    notes.any(|note| note.contains("waits until the running instances"))
 }
 
-/// The new program's task has another input, which the group gives it at once.
 #[tokio::test]
 async fn a_task_with_a_new_input_waits_for_the_last_commit_of_its_predecessor() {
     let cluster = Cluster::new(1).await;
@@ -160,6 +159,7 @@ async fn a_task_with_a_new_input_waits_for_the_last_commit_of_its_predecessor() 
     let mut copy = cluster.start(new).await;
     until(&mut copy, waits_for_predecessor).await;
     drop(release);
+    until(&mut copy, runs(2)).await;
     old.stop().await.unwrap();
     copy.stop().await.unwrap();
     send(&cluster, 1..2).await;
@@ -296,6 +296,6 @@ async fn history_cannot_pass_an_old_step_with_state() {
     clicks(&old).deduplicate(minutes(1));
     cluster.run(old).await;
     clicks(&new).deduplicate(minutes(1)).count().from_history();
-    let reason = "step `count` cannot get old events, because step `deduplicate` before it";
+    let reason = "operator `count` cannot get old events, because operator `deduplicate` before it";
     cluster.assert_refused(new, reason).await;
 }

@@ -152,7 +152,7 @@ async fn an_old_copy_does_not_read_past_a_new_step_while_the_new_copy_is_away() 
     until(&mut copy, runs(1)).await;
     copy.stop().await.unwrap();
     cluster.send(&["a"]).await;
-    until(&mut old, notes("count/0: this copy does not begin")).await;
+    until(&mut old, notes("stands by")).await;
     old.stop().await.unwrap();
     cluster.send(&["a"]).await;
     cluster.run(counts(true)).await;
@@ -191,38 +191,14 @@ async fn an_old_copy_does_not_replace_the_plan_of_a_new_step_when_an_input_grows
     let admin = cluster.client.admin();
     admin.add_partitions("in", 2).await.unwrap();
     cluster.send(&["a"]).await;
-    until(&mut old, notes("stays out of the group")).await;
+    until(&mut old, notes("stands by")).await;
     old.stop().await.unwrap();
     cluster.run(counts(true)).await;
     assert_eq!(cluster.shown("added").await, "a=1");
 }
 
 #[tokio::test]
-async fn an_old_copy_takes_over_a_stage_that_the_new_program_has_not_changed() {
-    let program = |is_new| {
-        let app = counts(is_new);
-        app.stream(&text("other")).count().named("other");
-        app
-    };
-    let cluster = Cluster::new(1).await;
-    cluster.create("other", 1).await;
-    let mut owner = cluster.start(program(false)).await;
-    until(&mut owner, runs(2)).await;
-    let mut heir = cluster.start(program(false)).await;
-    until(&mut heir, runs(1)).await;
-    if has_stage("other")(&heir.status()) {
-        std::mem::swap(&mut owner, &mut heir);
-    }
-    let mut copy = cluster.start(program(true)).await;
-    until(&mut copy, has_stage("count")).await;
-    owner.stop().await.unwrap();
-    copy.stop().await.unwrap();
-    until(&mut heir, has_stage("other")).await;
-    until(&mut heir, notes("has the step `added`")).await;
-}
-
-#[tokio::test]
-async fn a_new_step_is_refused_where_no_offset_would_tell_its_task_to_fill_it() {
+async fn a_new_operator_gets_its_rows_after_a_new_key_by_and_after_offsets_were_set() {
     let program = |is_moved: bool, has_total: bool| {
         let app = app();
         let mut events = app.stream(&text("in"));
@@ -248,11 +224,6 @@ async fn a_new_step_is_refused_where_no_offset_would_tell_its_task_to_fill_it() 
                 .await
                 .unwrap();
         }
-        let reason = "a new step needs old records of stage `count`";
-        cluster
-            .assert_refused(program(is_moved, true), reason)
-            .await;
-        cluster.run(program(is_moved, false)).await;
         cluster.run(program(is_moved, true)).await;
         assert_eq!(cluster.shown("out").await, "rows=2");
     }
@@ -280,8 +251,8 @@ async fn an_input_that_grows_does_not_leave_a_new_step_without_its_rows() {
         .await;
     let admin = cluster.client.admin();
     admin.add_partitions("in", 2).await.unwrap();
-    let reason = "a new step still needs its old rows";
-    cluster.assert_refused(program(Some(true)), reason).await;
+    cluster.run(program(Some(true))).await;
+    assert_eq!(cluster.shown("out").await, "rows=2");
 }
 
 #[tokio::test]
@@ -320,16 +291,18 @@ async fn a_topic_that_is_merged_beside_a_step_with_state_may_grow_and_go() {
 }
 
 #[tokio::test]
-async fn a_moved_topic_before_a_step_that_stays_is_not_dropped_while_a_copy_uses_it() {
+async fn a_repartition_topic_is_drained_before_it_is_dropped() {
     let (cluster, old) = (Cluster::new(1).await, app());
     let unique = words(&old).deduplicate(minutes(1));
     unique.count().to(&Topic::json("out"));
     let mut old = cluster.start(old).await;
     until(&mut old, runs(2)).await;
-    let reason = "a running copy moves events through app-deduplicate-moved";
-    cluster.assert_refused(word_count(app()), reason).await;
-    old.stop().await.unwrap();
-    cluster.run(word_count(app())).await;
+    cluster.send(&["a", "b"]).await;
+    let mut new = cluster.start(word_count(app())).await;
+    until(&mut new, runs(2)).await;
+    cluster.send(&["a"]).await;
+    cluster.await_output("a=2 b=1").await;
+    assert_eq!(old.status().tasks, []);
 }
 
 #[tokio::test]
@@ -345,14 +318,10 @@ async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_oth
         }
         app
     };
-    for (old, new, note) in [
-        (counts(true), counts(false), "lacks the step `added`"),
-        (
-            counted(app(), false),
-            counted(app(), true),
-            "another type of key in `count`",
-        ),
-        (counts(false), moved, "through app-count-moved"),
+    for (old, new) in [
+        (counts(true), counts(false)),
+        (counted(app(), false), counted(app(), true)),
+        (counts(false), moved),
     ] {
         let cluster = Cluster::new(1).await;
         let mut old = cluster.start(old).await;
@@ -361,7 +330,7 @@ async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_oth
         until(&mut copy, has_stage("count")).await;
         until(&mut old, |status| status.tasks.is_empty()).await;
         copy.stop().await.unwrap();
-        until(&mut old, notes(note)).await;
+        until(&mut old, notes("stands by")).await;
     }
 }
 
@@ -375,7 +344,7 @@ async fn an_old_copy_does_not_bring_a_removed_step_back_when_an_input_grows() {
     copy.stop().await.unwrap();
     let admin = cluster.client.admin();
     admin.add_partitions("in", 2).await.unwrap();
-    until(&mut old, notes("stays out of the group")).await;
+    until(&mut old, notes("stands by")).await;
     let back = cluster.start(counts(true)).await;
     back.stop().await.unwrap();
     until(&mut old, has_stage("count")).await;
@@ -386,16 +355,50 @@ async fn an_old_copy_that_stays_out_does_not_start_after_a_reset() {
     let cluster = Cluster::new(1).await;
     let mut old = cluster.start(counts(false)).await;
     until(&mut old, runs(1)).await;
-    let copy = cluster.start(counts(true)).await;
+    let mut copy = cluster.start(counts(true)).await;
+    until(&mut copy, runs(1)).await;
     copy.stop().await.unwrap();
     cluster.send(&["a"]).await;
     let admin = cluster.client.admin();
     admin.add_partitions("in", 2).await.unwrap();
-    until(&mut old, notes("stays out of the group")).await;
+    until(&mut old, notes("stands by")).await;
     reset(&cluster, "earliest").await;
     let has_decided = |status: &Status| notes("reset")(status) || !status.tasks.is_empty();
     until(&mut old, has_decided).await;
     assert_eq!(old.status().tasks, []);
     cluster.run(counts(true)).await;
     assert_eq!(cluster.shown("added").await, "a=1");
+}
+
+#[tokio::test]
+async fn instances_that_differ_before_their_repartition_topic_run_side_by_side() {
+    let cluster = Cluster::new(2).await;
+    let mut old = cluster.start(word_count(app())).await;
+    until(&mut old, runs(4)).await;
+    let new = app();
+    let kept = words(&new).filter(|word| word != "the");
+    kept.count().to(&Topic::json("out"));
+    let mut new = cluster.start(new).await;
+    until(&mut new, runs(2)).await;
+    until(&mut old, runs(2)).await;
+}
+
+#[tokio::test]
+async fn all_instances_of_a_program_go_on_when_its_input_grows() {
+    let cluster = Cluster::new(2).await;
+    let mut instances = [
+        cluster.start(counts(false)).await,
+        cluster.start(counts(false)).await,
+    ];
+    for instance in &mut instances {
+        until(instance, runs(1)).await;
+    }
+    cluster.send(&["a", "b", "c"]).await;
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 4).await.unwrap();
+    for instance in &mut instances {
+        until(instance, runs(3)).await;
+    }
+    cluster.send(&["a", "b", "c"]).await;
+    cluster.await_output("a=2 b=2 c=2").await;
 }

@@ -1,5 +1,5 @@
 //! The life of an app, drawn from a seed: releases that change its steps, bad ones that end
-//! halfway, old and new copies side by side, inputs that grow, resets, and savepoints with other
+//! halfway, takeovers under traffic in which an instance is killed, inputs that grow, resets, and savepoints with other
 //! numbers of tasks.
 //!
 //! After each round, every step must have written what the [`oracle`] says. A new program may be
@@ -24,31 +24,32 @@ use rand::prelude::*;
 use self::flow::Event;
 use self::oracle::Oracle;
 use self::program::{Author, BUG, Bug, INPUTS, KEYS, Op, Program, Written};
-use super::{Cluster, app, pair, until};
+use super::killable::{Killable, Moment};
+use super::{Cluster, app, pair};
 
 /// Each takes seconds. Add those that show a fault.
 const SEEDS: [u64; 3] = [52, 55, 102];
-/// The one refusal of the program that ran last, after an input has grown. Only removing a step
-/// gets past it.
-const STILL_FILLING: &str = "a new step still needs its old rows";
 /// Some rows have a time that is this much older, which is about two rounds.
 const STALE_MS: u64 = 25;
 
 /// Why a life ends early.
-enum End {
-    Fault(String),
-    StillFilling,
-}
+struct Fault(String);
 
 #[derive(PartialEq, Eq)]
 enum Start {
     Accepted,
     Refused,
+    /// The stored plan is still that of the last program.
+    FailedInBackfill,
 }
 
 struct Life {
     cluster: Cluster,
     author: Author,
+    /// Chooses the kills, and has no effect on the programs.
+    fate: StdRng,
+    /// Each upgrade is made while the old program runs.
+    is_rolling: bool,
     oracle: Oracle,
     /// The one that started last.
     program: Program,
@@ -62,7 +63,7 @@ struct Life {
 }
 
 impl Life {
-    async fn new(seed: u64) -> Self {
+    async fn new(seed: u64, is_rolling: bool) -> Self {
         let (cluster, mut author) = (Cluster::new(1).await, Author::new(seed));
         let usual = author.random.random_range(1..=2);
         let mut size = || usual + u32::from(author.random.random_ratio(1, 6));
@@ -75,6 +76,8 @@ impl Life {
             cluster,
             program: author.first(),
             author,
+            fate: StdRng::seed_from_u64(seed),
+            is_rolling,
             oracle: Oracle::default(),
             diary: vec![format!("partitions {partitions:?}")],
             partitions,
@@ -84,7 +87,7 @@ impl Life {
         }
     }
 
-    async fn live(&mut self) -> Result<(), End> {
+    async fn live(&mut self) -> Result<(), Fault> {
         self.plain_round(&self.program.clone()).await?;
         for _ in 0..self.author.random.random_range(2..=4) {
             self.operate().await?;
@@ -96,7 +99,7 @@ impl Life {
             }
             let next = self.author.next(&self.program);
             match self.author.random.random_range(0..6) {
-                0 => self.rolling_round(&next).await?,
+                round if round == 0 || self.is_rolling => self.rolling_round(&next).await?,
                 1 | 2 => self.bad_round(&next).await?,
                 _ => self.plain_round(&next).await?,
             }
@@ -105,17 +108,20 @@ impl Life {
         self.plain_round(&self.program.clone()).await
     }
 
-    async fn plain_round(&mut self, next: &Program) -> Result<(), End> {
+    async fn plain_round(&mut self, next: &Program) -> Result<(), Fault> {
         self.send().await;
         self.finish(next).await
     }
 
     /// A release fails halfway. The one after it is corrected, and may differ in more.
-    async fn bad_round(&mut self, next: &Program) -> Result<(), End> {
+    async fn bad_round(&mut self, next: &Program) -> Result<(), Fault> {
         self.send().await;
         let bug = self.author.bug(next);
-        if self.run(next, bug).await? == Start::Refused {
-            return self.finish(&self.program.clone()).await;
+        match self.run(next, bug).await? {
+            Start::Accepted => {}
+            Start::Refused => return self.finish(&self.program.clone()).await,
+            // The backfill of another topology would begin again, and repeat its results.
+            Start::FailedInBackfill => return self.finish(next).await,
         }
         self.operate().await?;
         let corrected = match self.author.random.random_ratio(1, 3) {
@@ -125,25 +131,39 @@ impl Life {
         self.finish(&corrected).await
     }
 
-    /// The new copy starts while the old one runs.
-    async fn rolling_round(&mut self, next: &Program) -> Result<(), End> {
-        let (client, last) = (self.cluster.client.clone(), self.program.clone());
-        self.diary.push("an old copy runs".to_owned());
-        let old = build(&last, None).start(&client).await;
-        let mut old = old.map_err(|error| fault("the old copy", &error))?;
-        until(&mut old, |status| !status.tasks.is_empty()).await;
+    /// The new instance starts while the old one runs. Either may be killed during the takeover.
+    async fn rolling_round(&mut self, next: &Program) -> Result<(), Fault> {
+        let last = self.program.clone();
+        let mut old = Killable::start(&self.cluster, build(&last, None));
+        let ended = |error| fault("the old instance", &error);
+        old.reach(Moment::Running).await.map_err(ended)?;
         let moved = self.moved_steps().await;
         self.send().await;
-        self.diary.push(format!("beside it starts{next}"));
-        let new = build(next, None).start(&client).await;
-        self.send().await;
+        let moment = *Moment::ALL.choose(&mut self.fate).unwrap();
+        let kills_old = self.fate.random_ratio(1, 4);
+        self.diary.push(format!(
+            "beside a running instance starts{next}, kill at {moment:?}, of the old: {kills_old}"
+        ));
+        let mut new = Killable::start(&self.cluster, build(next, None));
+        if !kills_old {
+            new.kill_at(moment);
+        }
+        let (mut started, ()) = tokio::join!(new.reach(moment), self.send());
+        if started.is_ok() {
+            if kills_old {
+                old.kill().await;
+            } else {
+                new.kill().await;
+                new = Killable::start(&self.cluster, build(next, None));
+            }
+            (started, ()) = tokio::join!(new.reach(Moment::Deployed), self.send());
+        }
         self.oracle.run(&last, &moved);
-        let stopped = old.stop().await;
-        stopped.map_err(|error| fault("the old copy", &error))?;
-        match new {
-            Ok(new) => {
+        old.stop().await.map_err(ended)?;
+        match started {
+            Ok(()) => {
                 let stopped = new.stop().await;
-                stopped.map_err(|error| fault("the new copy", &error))?;
+                stopped.map_err(|error| fault("the new instance", &error))?;
                 self.program = next.clone();
             }
             Err(error) => self.refused(next, &error)?,
@@ -152,7 +172,7 @@ impl Life {
     }
 
     /// Runs a program to the end, or else the last one, and checks all outputs.
-    async fn finish(&mut self, next: &Program) -> Result<(), End> {
+    async fn finish(&mut self, next: &Program) -> Result<(), Fault> {
         if self.run(next, None).await? == Start::Refused {
             self.run(&self.program.clone(), None).await?;
         }
@@ -166,14 +186,19 @@ impl Life {
             });
             written.insert(topic.clone(), Vec::from_iter(records));
         }
-        self.oracle.check(&written).map_err(End::Fault)
+        self.oracle.check(&written).map_err(Fault)
     }
 
-    async fn run(&mut self, program: &Program, bug: Option<Bug>) -> Result<Start, End> {
+    async fn run(&mut self, program: &Program, bug: Option<Bug>) -> Result<Start, Fault> {
         self.diary.push(format!("run{program}, bug {bug:?}"));
         let app = build(program, bug.as_ref());
         match app.run_to_end_on(&self.cluster.client).await {
-            Err(error) if error.to_string().contains(BUG) => self.diary.push("failed".to_owned()),
+            Err(error) if error.to_string().contains(BUG) => {
+                self.diary.push("failed".to_owned());
+                if !self.stored_plan().await.incomplete.is_empty() {
+                    return Ok(Start::FailedInBackfill);
+                }
+            }
             Err(error) => return self.refused(program, &error).map(|()| Start::Refused),
             Ok(_) => {}
         }
@@ -186,22 +211,22 @@ impl Life {
         Ok(Start::Accepted)
     }
 
-    fn refused(&mut self, program: &Program, error: &Error) -> Result<(), End> {
+    fn refused(&mut self, program: &Program, error: &Error) -> Result<(), Fault> {
         let is_refusal = matches!(error, Error::Invalid(_) | Error::Incompatible(_));
         if is_refusal && *program != self.program {
             self.diary.push(format!("refused: {error}"));
             return Ok(());
         }
-        match error.to_string().contains(STILL_FILLING) {
-            true => Err(End::StillFilling),
-            false => Err(fault("the program", error)),
-        }
+        Err(fault("the program", error))
+    }
+
+    async fn stored_plan(&self) -> Plan {
+        serde_json::from_str(&self.cluster.table("app-plan").await[PLAN_KEY]).unwrap()
     }
 
     /// The steps in stages that read a moved topic.
     async fn moved_steps(&self) -> BTreeSet<String> {
-        let plan = &self.cluster.table("app-plan").await[PLAN_KEY];
-        let mut stages = serde_json::from_str::<Plan>(plan).unwrap().stages;
+        let mut stages = self.stored_plan().await.stages;
         stages.retain(|stage| stage.inputs.iter().any(|it| it.moved_format.is_some()));
         stages.into_iter().flat_map(|stage| stage.steps).collect()
     }
@@ -242,7 +267,7 @@ impl Life {
     }
 
     /// What an operator may do while the app is stopped.
-    async fn operate(&mut self) -> Result<(), End> {
+    async fn operate(&mut self) -> Result<(), Fault> {
         let (topic, _) = *INPUTS.choose(&mut self.author.random).unwrap();
         // The app cannot know that a topic has grown before it first read it.
         if self.author.random.random_ratio(1, 3) && self.oracle.has_read(topic) {
@@ -261,23 +286,18 @@ impl Life {
             let file = file.to_str().unwrap();
             self.diary.push(format!("savepoint, restore {tasks}"));
             self.command(&["app", "savepoint", "app", file]).await?;
-            let restored = self.command(&["app", "restore", "app", file, &tasks]).await;
-            if matches!(&restored, Err(End::Fault(why)) if why.contains("yet to get old records")) {
-                self.diary.push("refused, so without it".to_owned());
-                return self.command(&["app", "restore", "app", file]).await;
-            }
-            return restored;
+            return self.command(&["app", "restore", "app", file, &tasks]).await;
         }
         Ok(())
     }
 
-    async fn command(&self, words: &[&str]) -> Result<(), End> {
+    async fn command(&self, words: &[&str]) -> Result<(), Fault> {
         let words = Vec::from_iter(words.iter().map(ToString::to_string));
         let command = Parser::default().parse(&words).unwrap();
         let (client, broker) = (self.cluster.client.clone(), &self.cluster.brokers[0]);
         let outcome = embedded::run(command, client, broker.address().to_owned()).await;
         let failure = outcome.failures.first();
-        failure.map_or(Ok(()), |failure| Err(End::Fault(format!("{failure:?}"))))
+        failure.map_or(Ok(()), |failure| Err(Fault(format!("{failure:?}"))))
     }
 }
 
@@ -285,33 +305,44 @@ fn build(program: &Program, bug: Option<&Bug>) -> App {
     program.build(app(), bug)
 }
 
-fn fault(who: &str, error: &Error) -> End {
-    End::Fault(format!("{who} ended: {error}"))
+fn fault(who: &str, error: &Error) -> Fault {
+    Fault(format!("{who} ended: {error}"))
 }
 
 /// The report, if a seed shows a fault.
-async fn fault_of(seed: u64) -> Option<String> {
-    let mut life = Life::new(seed).await;
+async fn fault_of(seed: u64, is_rolling: bool) -> Option<String> {
+    let mut life = Life::new(seed, is_rolling).await;
     // A life has up to six rounds, and shares its thread with three others.
     let fault = match tokio::time::timeout(PATIENCE * 6, life.live()).await {
-        Ok(Ok(()) | Err(End::StillFilling)) => return None,
-        Ok(Err(End::Fault(fault))) => fault,
+        Ok(Ok(())) => return None,
+        Ok(Err(Fault(fault))) => fault,
         Err(_) => "it does not end".to_owned(),
     };
     let diary = life.diary.join("\n  ");
     Some(format!("HIGHWATER_SEED={seed}: {fault}\n  {diary}"))
 }
 
-#[tokio::test]
-async fn each_step_gives_what_the_manual_says_after_any_upgrades() {
+async fn check_lives(is_rolling: bool) {
     let first = setting("HIGHWATER_SEED", u64::MAX);
     let seeds = match (first, setting("HIGHWATER_STREAMS_UPGRADES", 0)) {
         (u64::MAX, 0) => quick_or_thorough(&SEEDS[..1], &SEEDS[..]).to_vec(),
         (u64::MAX, count) => (0..count).collect(),
         (first, count) => (first..first + count.max(1)).collect(),
     };
-    let lives = stream::iter(seeds).map(fault_of).buffer_unordered(4);
+    let lives = stream::iter(seeds)
+        .map(|seed| fault_of(seed, is_rolling))
+        .buffer_unordered(4);
     let faults = lives.filter_map(std::future::ready);
     let faults = faults.inspect(|fault| println!("{fault}")).count().await;
     assert_eq!(faults, 0, "seeds with faults");
+}
+
+#[tokio::test]
+async fn each_step_gives_what_the_manual_says_after_any_upgrades() {
+    check_lives(false).await;
+}
+
+#[tokio::test]
+async fn takeovers_under_traffic_lose_and_repeat_nothing_whenever_an_instance_is_killed() {
+    check_lives(true).await;
 }

@@ -1,6 +1,6 @@
 //! What each step must write, by the table of changes in `docs/run/streams-upgrades.md`.
 //!
-//! It knows nothing of stages and fills. A result is [`Open`] where the manual leaves it so, or
+//! It knows nothing of stages and takeovers. A result is [`Open`] where the manual leaves it so, or
 //! where it depends on the order of arrival, and so is all that is made of it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,13 +87,25 @@ impl Oracle {
             }
         }
         let (with_history, mut flows) = (self.with_history(program), BTreeMap::<_, Flow>::new());
+        // The steps whose results of old records are written by a backfill.
+        let mut backfilled = BTreeSet::new();
         for step in program.steps() {
             let name = &*step.name;
             let mut inputs = Vec::from_iter(step.inputs.iter().map(|it| flows[&**it].clone()));
-            if takes_over && before.get(name) != lineages.get(name) {
+            let is_new = !self.states.contains_key(name);
+            let is_older = !is_new && step.op.has_state();
+            let follows_backfill = step.inputs.iter().any(|it| backfilled.contains(&**it));
+            // An older step gets only the part of those results that the backfill has held back.
+            if (takes_over && before.get(name) != lineages.get(name))
+                || (is_older && follows_backfill)
+            {
                 inputs = inputs.into_iter().map(Flow::in_part).collect();
             }
-            let is_new = !self.states.contains_key(name);
+            let derives = matches!(step.op, Op::Join | Op::JoinOn | Op::Regroup);
+            let is_target = step.op.has_state() && (derives || with_history.contains(name));
+            if !is_older && (is_target || follows_backfill) {
+                backfilled.insert(name);
+            }
             let meeting = Meeting {
                 is_new,
                 is_back: !is_new && !before.contains_key(name),
