@@ -386,6 +386,9 @@ pub struct StepState {
     pub key_types: Vec<String>,
     /// False if the program no longer has the step. The state is kept.
     pub is_used: bool,
+    /// Whether its input waits for the frontier, so that it may hold events for a moment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub waits_for_frontier: bool,
     /// The stores whose keys are pairs that end in the event's key. `None` in a plan of 0.1.1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paired_stores: Option<BTreeSet<u8>>,

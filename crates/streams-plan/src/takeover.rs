@@ -3,6 +3,8 @@
 //! The instance stores a [`Request`], and removes it in the batch that has the new plan. It writes
 //! a [`Heartbeat`] meanwhile. If those end, any other instance removes the request.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// The key of the [`Request`].
@@ -18,6 +20,9 @@ pub struct Request {
     pub id: String,
     /// How far the takeover has come.
     pub phase: Phase,
+    /// The stateful operators that the new topology lacks. While the app drains, they pass on the
+    /// events that wait for the frontier.
+    pub removed: BTreeSet<String>,
     /// The request is abandoned after this long without a heartbeat.
     pub timeout_ms: u64,
 }

@@ -228,7 +228,8 @@ impl App {
     }
 
     /// Checks the app against its topics and its stored state, creates the topics that it needs,
-    /// and starts an instance in the background.
+    /// and starts an instance in the background. A takeover from running instances and a backfill
+    /// happen in the background too, so [`Running::wait`] returns their errors.
     pub async fn start(self, client: &Client) -> Result<Running, Error> {
         runtime::start(client, self.take_graph(), self.settings, Until::Stopped).await
     }

@@ -195,8 +195,7 @@ impl<K: Key, V: Value> Stream<K, V> {
     /// that the app has read already and that its inputs still have. So do the new operators with
     /// state before it. The other operators do not see them again, and wait meanwhile.
     ///
-    /// The operator must work by key, and no older operator with state may be before it. It gets a
-    /// repartition topic of its own.
+    /// The operator must work by key, and no older operator with state may be before it.
     pub fn from_history(&self) -> Self {
         let mut graph = self.graph.lock();
         let node = &mut graph.nodes[self.subject];

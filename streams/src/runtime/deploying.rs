@@ -198,7 +198,14 @@ impl Deploying<'_> {
             return Ok(Outcome::MustWait);
         }
         let is_start = self.last.is_none();
-        let taken = takeover::run(instance, self.stores, survey.reading, is_running, is_start);
+        let taken = takeover::run(
+            instance,
+            self.stores,
+            survey.reading,
+            draft,
+            is_running,
+            is_start,
+        );
         Ok(match taken.await? {
             Some(deployment) => Outcome::Deployed(Box::new(deployment)),
             None => Outcome::Again,

@@ -97,6 +97,11 @@ impl Draft {
         has_run && (!is_same || self.backfill.is_some())
     }
 
+    /// The stateful operators of the stored plan that this one lacks.
+    pub(super) fn removed_operators(&self) -> BTreeSet<String> {
+        &self.old.used_operators() - &self.stored.used_operators()
+    }
+
     /// Makes the checks that need the brokers, and changes nothing there. Returns false if an input
     /// turns out to have misplaced keys, so that the app must be planned again.
     pub(super) async fn check(

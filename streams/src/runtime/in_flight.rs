@@ -1,16 +1,20 @@
-//! Finds the events that are on their way in repartition topics.
+//! Finds the events that are on their way: in repartition topics, or waiting for the frontier.
 //!
 //! A takeover lets the running instances process those. An app that was stopped or has crashed
 //! leaves them to the next program, which may be the correction that can process them at all.
 
 use highwater_client::{GroupCommits, Reason};
-use highwater_streams_plan::{self as stored, Input};
+use highwater_streams_plan::{self as stored, Input, held, topics};
 
 use super::draft::{Draft, Survey};
-use super::{Instance, leftovers, retries};
+use super::{Instance, changelog, leftovers, retries};
 use crate::error::{Error, Result};
 use crate::steps::moved;
 use crate::topology::Route;
+
+const REMEDY: &str = "Start the program that ran last and then this one beside it, so that those \
+                      events are processed first. Or go back to a savepoint with `highwater app \
+                      restore`";
 
 pub(super) async fn has_any(
     instance: &Instance,
@@ -36,15 +40,37 @@ pub(super) async fn refusal(
             && has_events(instance, input, &survey.commits).await?
         {
             return Ok(Some(Error::Incompatible(format!(
-                "{} has unprocessed events, and this program {conflict}. Start the program that \
-                 ran last and then this one beside it, so that those events are processed first. \
-                 Or convert another type with `state_from`, or go back to a savepoint with \
-                 `highwater app restore`",
+                "{} has unprocessed events, and this program {conflict}. {REMEDY}",
                 input.topic
             ))));
         }
     }
+    for operator in draft.removed_operators() {
+        if draft.old.state[&operator].waits_for_frontier
+            && Route::feeds_later_plan(&draft.old, &operator, &draft.stored)
+            && holds_events(instance, &draft.old, &operator).await?
+        {
+            return Ok(Some(Error::Incompatible(format!(
+                "events wait for their turn in `{operator}`, and this program lacks that operator, \
+                 so they would be lost. {REMEDY}"
+            ))));
+        }
+    }
     Ok(None)
+}
+
+async fn holds_events(instance: &Instance, plan: &stored::Plan, operator: &str) -> Result<bool> {
+    let state = &plan.state[operator];
+    let topic = topics::state(&instance.settings.name, &state.stage);
+    let prefix = held::block_prefix(operator);
+    for partition in 0..state.partitions {
+        let is_block = |key: &[u8]| key.starts_with(prefix.as_bytes());
+        let blocks = changelog::keys(instance, &topic, partition, is_block).await?;
+        if !blocks.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn repartition_topics(plan: &stored::Plan) -> impl Iterator<Item = &Input> {
@@ -56,7 +82,9 @@ fn repartition_topics(plan: &stored::Plan) -> impl Iterator<Item = &Input> {
 fn conflict(draft: &Draft, input: &Input) -> Option<String> {
     let topic = &input.topic;
     if !draft.plan.can_read(topic, input.moved_format?) {
-        return Some("no longer reads it or expects another type".to_owned());
+        return Some(
+            "does not read it, or expects another type and has no `state_from`".to_owned(),
+        );
     }
     if let Some(operator) = draft.plan.new_sorter(topic, &draft.old) {
         return Some(format!("gives `{operator}` behind it `in_time_order`"));

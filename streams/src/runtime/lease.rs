@@ -3,6 +3,7 @@
 //! Each change of the request compares it and the plan with what was read. So an instance that has
 //! lost its request cannot store its plan. Clocks only decide when a request counts as abandoned.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,11 +30,13 @@ impl Lease {
         instance: &Arc<Instance>,
         reading: &mut Reading,
         phase: Phase,
+        removed: BTreeSet<String>,
     ) -> Result<Option<Self>> {
         let timeout = instance.settings.session_timeout;
         let request = Request {
             id: format!("{:016x}", RandomState::new().hash_one(instance.now().wall)),
             phase,
+            removed,
             timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
         };
         instance.board().takeover = Some(request.id.clone());

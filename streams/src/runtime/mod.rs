@@ -8,6 +8,7 @@
 mod assignment;
 mod backfill;
 mod bounded;
+mod changelog;
 mod commit;
 mod deploying;
 mod deployment;

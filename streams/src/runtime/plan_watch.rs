@@ -1,7 +1,5 @@
 //! Follows the plan topic during a session, for halts, takeovers and other plans.
 
-use std::sync::atomic::Ordering;
-
 use highwater_streams_plan::takeover::Phase;
 use highwater_streams_plan::{HALT_KEY, Plan};
 
@@ -36,11 +34,10 @@ impl<'a> PlanWatch<'a> {
             return Ok((request != Some(&backfill.request)).then_some(End::Outdated));
         }
         let phase = request.map(|request| request.phase);
+        self.session.instance.board().draining = request.map(|it| it.removed.clone());
         if self.reading.value::<String>(HALT_KEY)?.is_some() || !self.fits() {
             return Ok(Some(End::Outdated));
         }
-        let is_draining = &self.session.is_draining;
-        is_draining.store(phase.is_some(), Ordering::Relaxed);
         Ok((phase == Some(Phase::Closed)).then_some(End::Takeover))
     }
 

@@ -1,7 +1,6 @@
 //! One membership of the app's group, from joining to leaving.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -45,8 +44,6 @@ pub(super) struct Session {
     /// The client rejoins under a new id, for which this session must not act.
     pub(super) member_id: String,
     pub(super) workers: usize,
-    /// A takeover drains the repartition topics, so the tasks read no input topic.
-    pub(super) is_draining: AtomicBool,
     /// Asks the workers to commit and end.
     pub(super) finish: CancellationToken,
     /// Ends the workers at once.
@@ -67,7 +64,6 @@ impl Session {
             member: member.handle(),
             member_id: member.handle().member_id(),
             workers: instance.settings.workers.min(tasks),
-            is_draining: AtomicBool::new(false),
             finish: CancellationToken::new(),
             abort: CancellationToken::new(),
             outdated: CancellationToken::new(),

@@ -93,6 +93,8 @@ pub(super) struct Board {
     pub(super) backfill: Option<Arc<Instance>>,
     /// It stands by, because another program has taken the app over.
     pub(super) is_superseded: bool,
+    /// While another instance takes over, the operators that it removes. The tasks are paused.
+    pub(super) draining: Option<BTreeSet<String>>,
     /// The id of its takeover request, while that may be stored.
     pub(super) takeover: Option<String>,
     /// A sentence for each task in which a call is taking long. Its worker cannot report that.

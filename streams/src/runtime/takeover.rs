@@ -33,6 +33,7 @@ pub(super) async fn run(
     instance: &Arc<Instance>,
     stores: &Stores,
     mut reading: Reading,
+    draft: &Draft,
     is_running: bool,
     is_start: bool,
 ) -> Result<Option<Deployment>> {
@@ -48,7 +49,8 @@ pub(super) async fn run(
     } else {
         Phase::Closed
     };
-    let Some(lease) = Lease::acquire(instance, &mut reading, phase).await? else {
+    let removed = draft.removed_operators();
+    let Some(lease) = Lease::acquire(instance, &mut reading, phase, removed).await? else {
         return Ok(None);
     };
     let takeover = Takeover {

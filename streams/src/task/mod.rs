@@ -23,6 +23,7 @@ mod step;
 mod stragglers;
 mod timing;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_streams_plan::state_log::WATERMARK_KEY;
@@ -51,7 +52,7 @@ use crate::error::{Result, catch_panic};
 use crate::host::Host;
 use crate::state::{Persist, Store};
 use crate::time::{Known, Mark, Newest, Now, Position};
-use crate::topology::{Plan, PlannedStep, Stage, Work};
+use crate::topology::{Plan, PlannedStep, Stage, Waits, Work};
 
 /// The size that a batch may have when it is decompressed.
 pub(crate) const MAX_BATCH_BYTES: usize = 256 << 20;
@@ -134,6 +135,8 @@ impl<'a> Opening<'a> {
 struct OpenStep {
     index: usize,
     step: Box<dyn Step>,
+    /// See [`Pass::is_leaving`].
+    is_leaving: bool,
 }
 
 pub(crate) struct Task {
@@ -202,7 +205,11 @@ impl Task {
                         ..Setup::new(planned, opening.store)
                     };
                     let step = build(&setup)?;
-                    steps.push(OpenStep { index, step });
+                    steps.push(OpenStep {
+                        index,
+                        step,
+                        is_leaving: false,
+                    });
                 }
             }
             let mut outlet = Outlet::new(planned.last_readers.len());
@@ -260,8 +267,18 @@ impl Task {
 
     /// While a task is paused, its input topics and its clock stand still. So it comes to rest once
     /// it has processed what its repartition topics hold.
-    pub(crate) fn set_paused(&mut self, is_paused: bool) {
-        self.is_paused = is_paused;
+    ///
+    /// `removed` is `None` to go on, and otherwise has the operators that the takeover removes.
+    pub(crate) fn set_paused(&mut self, removed: Option<&BTreeSet<String>>) {
+        self.is_paused = removed.is_some();
+        let steps = &self.effects.plan.stages[self.id.stage].steps;
+        for open in &mut self.steps {
+            let step = &steps[open.index];
+            let is_removed = removed.is_some_and(|names| names.contains(&step.node.name));
+            let is_leaving = is_removed && step.waits == Waits::ForFrontier;
+            self.has_due_timers |= is_leaving && !open.is_leaving;
+            open.is_leaving = is_leaving;
+        }
     }
 
     /// Lets a bounded run stop where `end_of` says for each topic. If it `drains`, it then closes
@@ -427,6 +444,7 @@ impl Task {
                 mark,
                 frontier,
                 is_draining,
+                is_leaving: open.is_leaving,
                 has_lag: self.has_lag,
                 jobs: Jobs::None,
                 host: &self.host,

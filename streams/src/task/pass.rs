@@ -67,6 +67,8 @@ pub(crate) struct Pass<'a> {
     pub(super) frontier: Position,
     /// See [`Pass::is_draining`].
     pub(super) is_draining: bool,
+    /// A takeover removes the operator, so its events stop waiting for the frontier.
+    pub(super) is_leaving: bool,
     /// The task or one before it has input that is not processed yet.
     pub(crate) has_lag: bool,
     pub(crate) jobs: Jobs,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use highwater_streams_plan as stored;
 
-use super::{Fingerprint, Node, Plan, PlannedStep, Reading, Work, duplicate};
+use super::{Fingerprint, Node, Plan, PlannedStep, Reading, Waits, Work, duplicate};
 use crate::error::{Error, Result};
 use crate::state::{Persist, Store};
 use crate::task::Setup;
@@ -263,6 +263,7 @@ fn step_state(
         definition: step.node.definition.clone(),
         key_types: stores.iter().map(|it| it.key_type()).collect(),
         is_used: true,
+        waits_for_frontier: step.waits == Waits::ForFrontier,
         paired_stores: Some(stores.iter().filter_map(|it| it.paired_store()).collect()),
         ..state
     })

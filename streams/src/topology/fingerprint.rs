@@ -112,15 +112,6 @@ impl<'a> Route<'a> {
         let source = operators.iter().position(|it| it.reads == Some(topic))?;
         let after = reachable(&operators, source, |from, to| (from, to));
         let before = reachable(&operators, source, |from, to| (to, from));
-        let mut receivers = BTreeSet::new();
-        for operator in after.iter().map(|index| &operators[*index]) {
-            receivers.extend(operator.output.map(Receiver::Output));
-            for (side, from) in operator.sources.iter().enumerate() {
-                if operator.is_stateful && after.contains(from) {
-                    receivers.insert(Receiver::Operator(operator.name, side));
-                }
-            }
-        }
         let stateless = |indexes: &BTreeSet<usize>| {
             let all = indexes.iter().map(|index| &operators[*index]);
             let all = all.filter(|it| !it.is_stateful && it.reads.is_none() && !is_sink(it.kind));
@@ -130,10 +121,24 @@ impl<'a> Route<'a> {
         };
         Some(Self {
             plan,
-            receivers,
+            receivers: receivers(&operators, &after),
             stateless_before: stateless(&before),
             stateless_after: stateless(&after),
         })
+    }
+
+    /// Whether the results of a stateful operator of `plan` reach anything that `later` has too.
+    pub(crate) fn feeds_later_plan(plan: &Plan, operator: &str, later: &Plan) -> bool {
+        let Some(operators) = operators(plan) else {
+            return false;
+        };
+        let mut all = operators.iter();
+        let Some(start) = all.position(|it| it.is_stateful && it.name == operator) else {
+            return false;
+        };
+        let after = reachable(&operators, start, |from, to| (from, to));
+        let receivers = receivers(&operators, &after);
+        receivers.iter().any(|receiver| receiver.is_in(later))
     }
 
     /// What could go wrong if events that have come by this route went on by `next`.
@@ -153,6 +158,20 @@ impl<'a> Route<'a> {
         })?;
         Some(format!("has a `{kind}` on the other side of that topic"))
     }
+}
+
+/// What keeps the events that pass these operators.
+fn receivers<'a>(operators: &[Operator<'a>], passed: &BTreeSet<usize>) -> BTreeSet<Receiver<'a>> {
+    let mut receivers = BTreeSet::new();
+    for operator in passed.iter().map(|index| &operators[*index]) {
+        receivers.extend(operator.output.map(Receiver::Output));
+        for (side, from) in operator.sources.iter().enumerate() {
+            if operator.is_stateful && passed.contains(from) {
+                receivers.insert(Receiver::Operator(operator.name, side));
+            }
+        }
+    }
+    receivers
 }
 
 /// Whether an input of a stateful operator reads a repartition topic, with at most stateless

@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use highwater_client::{Consumer, Record, StartOffset, TransactionalProducer};
+use highwater_client::{Record, TransactionalProducer};
 
 use crate::error::Result;
+use crate::runtime::changelog;
 use crate::runtime::session::Session;
 use crate::topology::{Copying, Transfer};
 
@@ -55,7 +56,7 @@ async fn copy_partition(
     if partition >= session.deployment.topics[&*transfer.from].1 {
         return Ok(());
     }
-    let mut records = read(session, &transfer.from, partition).await?;
+    let mut records = changelog::read(&session.instance, &transfer.from, partition).await?;
     while let Some(record) = records.next_until_end().await? {
         let key = record.key.unwrap_or_default();
         if transfer.copying(&key).is_some() && !staying.contains(&key) {
@@ -71,31 +72,11 @@ async fn stored_keys(
     transfer: &Transfer,
     partition: u32,
 ) -> Result<BTreeSet<Bytes>> {
-    let mut keys = BTreeSet::new();
     if transfer.operators.values().all(|it| *it == Copying::Add) {
-        return Ok(keys);
+        return Ok(BTreeSet::new());
     }
-    let mut records = read(session, &transfer.to, partition).await?;
-    while let Some(record) = records.next_until_end().await? {
-        let key = record.key.unwrap_or_default();
-        if record.value.is_none() {
-            keys.remove(&key);
-        } else if transfer.copying(&key).is_some_and(|it| it != Copying::Add) {
-            // The key would otherwise keep its whole batch in memory.
-            keys.insert(Bytes::copy_from_slice(&key));
-        }
-    }
-    Ok(keys)
-}
-
-async fn read(session: &Session, topic: &str, partition: u32) -> Result<Consumer> {
-    let client = &session.instance.client;
-    client.admin().await_transactions(topic, partition).await?;
-    let consumer = client.consumer().skip_deleted();
-    Ok(consumer
-        .assign(topic, partition, StartOffset::Earliest)
-        .build()
-        .await?)
+    let is_wanted = |key: &[u8]| transfer.copying(key).is_some_and(|it| it != Copying::Add);
+    changelog::keys(&session.instance, &transfer.to, partition, is_wanted).await
 }
 
 struct Writer<'a> {

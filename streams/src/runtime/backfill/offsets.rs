@@ -8,14 +8,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use highwater_client::{Offset, OffsetCommit, Record, StartOffset, TopicPartition, Transaction};
+use highwater_client::{Offset, OffsetCommit, Record, TopicPartition, Transaction};
 use highwater_streams_plan::{self as stored, PLAN_KEY};
 
 use crate::error::Result;
 use crate::runtime::deployment::catalog;
 use crate::runtime::plan_topic::json;
 use crate::runtime::written_topics::{DELETE_RETENTION, PLAN_SEGMENT_BYTES, compacted_topic};
-use crate::runtime::{Instance, partition_of};
+use crate::runtime::{Instance, changelog, partition_of};
 use crate::topology::Backfill;
 use crate::{Time, task};
 
@@ -80,12 +80,7 @@ impl Offsets {
 
 /// `None` if the offsets are of another plan, or too old.
 async fn read(instance: &Instance, topic: &str, plan: &str) -> Result<Option<Vec<OffsetCommit>>> {
-    instance.client.admin().await_transactions(topic, 0).await?;
-    let consumer = instance.client.consumer().skip_deleted();
-    let mut consumer = consumer
-        .assign(topic, 0, StartOffset::Earliest)
-        .build()
-        .await?;
+    let mut consumer = changelog::read(instance, topic, 0).await?;
     let mut is_same = false;
     let mut written_at = Time::MIN;
     let mut commits = BTreeMap::new();

@@ -13,7 +13,6 @@ mod slot;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -354,7 +353,7 @@ impl Worker {
             return Ok(());
         }
         // A takeover waits for these commits, whatever their interval.
-        if self.session.is_draining.load(Ordering::Relaxed) {
+        if self.session.instance.board().draining.is_some() {
             self.next_commit = now.elapsed;
         }
         let slots = &mut self.slots.by_task;

@@ -3,7 +3,6 @@
 mod probes;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use highwater_client::{Assignment, BatchConsumer, BatchEvent, StartOffset};
@@ -328,7 +327,7 @@ impl Slot {
         task.end_at(drains, |topic| {
             board.ends.get(&partition_of(topic, partition)).copied()
         });
-        task.set_paused(self.session.is_draining.load(Ordering::Relaxed));
+        task.set_paused(board.draining.as_ref());
         for input in task.partitions_mut() {
             let logs = board.writers.get(&*input.topic).into_iter().flatten();
             let published =

@@ -152,6 +152,7 @@ impl Gate {
         position < bound(pass)
             || position <= self.released.key.position
             || pass.is_draining
+            || pass.is_leaving
             || !pass.step().waits.sorts()
     }
 
@@ -179,7 +180,7 @@ impl Gate {
             return Decision::Wait;
         };
         let position = first.order.position;
-        if position < bound || pass.is_draining {
+        if position < bound || pass.is_draining || pass.is_leaving {
             // A panic for a held event rolls the task back, which a commit cannot do.
             pass.is_cut_short |= first.is_held && pass.occasion != Occasion::Chunk;
             // The commit after a drop forgets the panic, so the record's other events go first.

@@ -33,6 +33,7 @@ async fn take_over_with_a_kill(moment: Moment, kills_old: bool) {
     };
     send(0).await;
     let mut old = Killable::start(&cluster, program(false));
+    old.reach(Moment::Running).await.unwrap();
     cluster.await_output("0=50 1=50").await;
 
     let mut new = Killable::start(&cluster, program(true));
@@ -147,4 +148,37 @@ async fn a_takeover_waits_for_a_slow_operator_behind_a_repartition_topic_that_go
     let mut new = cluster.start(program(false)).await;
     until(&mut new, runs(4)).await;
     cluster.await_output("0=200 1=200").await;
+}
+
+#[tokio::test]
+async fn the_events_that_wait_in_a_removed_operator_are_passed_on_or_stop_the_upgrade() {
+    let program = |has_lookup: bool| {
+        let app = app();
+        let mut numbers = app.stream(&Topic::<u64, u64>::json("in"));
+        // The table has no row, so the lookup waits as long as its next one may take.
+        let rows = Topic::<u64, u64>::json("rows").max_delay(minutes(60));
+        let rows = app.table(&rows.starts_empty());
+        if has_lookup {
+            numbers = numbers.with_table(&rows, |number, _| Some(number));
+        }
+        numbers.to(&Topic::json("out"));
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    send_numbers(&cluster.producer, 0..10).await;
+    let mut old = cluster.start(program(true)).await;
+    until(&mut old, |status| status.summary.records == 10).await;
+    old.stop().await.unwrap();
+    assert_eq!(cluster.shown("out").await, "");
+    let reason = "events wait for their turn in `with_table`";
+    cluster.assert_refused(program(false), reason).await;
+
+    let mut old = cluster.start(program(true)).await;
+    until(&mut old, runs(1)).await;
+    let mut new = cluster.start(program(false)).await;
+    until(&mut new, |status| !status.tasks.is_empty()).await;
+    let written = cluster.records("out").await;
+    let written = written.iter().map(|it| pair(it).1.parse().unwrap());
+    assert_numbers(written.collect(), 10);
 }
