@@ -50,16 +50,19 @@ pub(super) async fn run(
         Phase::Closed
     };
     let removed = draft.removed_operators();
-    let Some(lease) = Lease::acquire(instance, &mut reading, phase, removed).await? else {
-        return Ok(None);
+    let taken = match Lease::acquire(instance, &mut reading, phase, removed).await {
+        Ok(Some(lease)) => {
+            let takeover = Takeover {
+                instance,
+                stores,
+                lease,
+                is_start,
+            };
+            takeover.run(reading).await
+        }
+        Ok(None) => Ok(None),
+        Err(error) => Err(error),
     };
-    let takeover = Takeover {
-        instance,
-        stores,
-        lease,
-        is_start,
-    };
-    let taken = takeover.run(reading).await;
     lease::withdraw(instance).await;
     taken
 }

@@ -57,7 +57,9 @@ impl Worker {
                 }
                 if task.is_finished() {
                     finished.push(*id);
-                    if let Some(advice) = task.advice_at_end() {
+                    if self.session.deployment.backfill.is_none()
+                        && let Some(advice) = task.advice_at_end()
+                    {
                         self.session.instance.warn("time at the end", advice);
                     }
                 }

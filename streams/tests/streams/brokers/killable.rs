@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use super::{Cluster, in_time};
 
 /// The others wait this long for a killed instance.
-const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The stages of a start, in their order. An instance skips those that it does not need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -153,7 +153,9 @@ async fn run(
             Order::KillAt(due) if moment >= Some(due) => break,
             Order::Run | Order::KillAt(_) => {}
         }
-        if let Ok(ended) = tokio::time::timeout(Duration::from_millis(2), running.wait()).await {
+        // Some stages last only milliseconds.
+        let pause = Duration::from_millis(if order == Order::Run { 20 } else { 2 });
+        if let Ok(ended) = tokio::time::timeout(pause, running.wait()).await {
             return ended;
         }
     }

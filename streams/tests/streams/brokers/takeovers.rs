@@ -1,11 +1,14 @@
 //! An instance takes an app over while numbers arrive, and an instance is killed meanwhile.
 
+use std::sync::{Mutex, mpsc};
+
 use highwater_streams::aggregate::sum;
 use highwater_streams::{App, OnUnreadable, Topic};
 
 use super::killable::{Killable, Moment};
+use super::past::attempt;
 use super::{Cluster, app, assert_numbers, pair, runs, send_numbers, until};
-use crate::fixture::minutes;
+use crate::fixture::{minutes, seconds};
 
 const NUMBERS: u64 = 400;
 
@@ -181,4 +184,24 @@ async fn the_events_that_wait_in_a_removed_operator_are_passed_on_or_stop_the_up
     let written = cluster.records("out").await;
     let written = written.iter().map(|it| pair(it).1.parse().unwrap());
     assert_numbers(written.collect(), 10);
+}
+
+#[tokio::test]
+async fn describe_says_that_a_backfill_is_under_way() {
+    let cluster = Cluster::new(1).await;
+    send_numbers(&cluster.producer, 0..1).await;
+    cluster.run(program(false)).await;
+    let (release, held) = mpsc::channel::<()>();
+    let held = Mutex::new(held);
+    let app = app().session_timeout(seconds(8));
+    let numbers = app.stream(&Topic::<u64, u64>::json("in"));
+    let slow = numbers.map(move |_| held.lock().unwrap().recv().is_err());
+    slow.count().named("added").from_history();
+    let _new = cluster.start(app).await;
+    let is_reported = async || {
+        let notes = attempt(&cluster, "app describe app").await.notes.concat();
+        notes.contains("backfills its new operators")
+    };
+    highwater_kit::until("the report of the backfill", is_reported).await;
+    drop(release);
 }

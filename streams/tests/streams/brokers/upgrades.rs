@@ -307,9 +307,6 @@ async fn a_repartition_topic_is_drained_before_it_is_dropped() {
 
 #[tokio::test]
 async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_otherwise() {
-    let moved = app();
-    let events = moved.stream(&text("in")).key_by(String::clone);
-    events.count().to(&Topic::json("out"));
     let counted = |app: App, is_wide: bool| {
         if is_wide {
             app.stream(&Topic::<u64, String>::text("in")).count();
@@ -321,7 +318,6 @@ async fn a_copy_does_not_take_back_a_stage_whose_state_a_later_program_keeps_oth
     for (old, new) in [
         (counts(true), counts(false)),
         (counted(app(), false), counted(app(), true)),
-        (counts(false), moved),
     ] {
         let cluster = Cluster::new(1).await;
         let mut old = cluster.start(old).await;

@@ -3,10 +3,11 @@
 use clap::Args;
 use highwater_client::age::{since, span};
 use highwater_diagnosis::now_ms;
+use highwater_streams_plan::takeover::{HEARTBEAT_KEY, Heartbeat, REQUEST_KEY, Request};
 use highwater_streams_plan::{Stage, TaskReport, TaskStatus, topics};
 use highwater_terminal::{Summary, Table, human_bytes, visible};
 use jiff::Timestamp;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::stored::StoredApp;
 use crate::context::CommandContext;
@@ -46,6 +47,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
             visible(cause.as_bytes())
         ));
     }
+    note_takeover(&app, context);
     note_kept_records(&app, context);
     let tasks = app.reports(&plan);
     let unused = plan.state.into_iter().filter(|(_, state)| !state.is_used);
@@ -57,6 +59,21 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
         unused_state: unused.map(|(step, _)| step).collect(),
     };
     context.answer(|| text(&described, now_ms()), || &described)
+}
+
+fn note_takeover(app: &StoredApp, context: &CommandContext) {
+    let request = app.records.get(REQUEST_KEY);
+    let Some(request) = request.and_then(|json| Request::deserialize(json).ok()) else {
+        return;
+    };
+    let heartbeat = app.records.get(HEARTBEAT_KEY);
+    let heartbeat = heartbeat.and_then(|json| Heartbeat::deserialize(json).ok());
+    let mut note = "a new topology is taking over, so the app reads no input".to_owned();
+    if let Some(heartbeat) = heartbeat.filter(|heartbeat| heartbeat.id == request.id) {
+        let activity = visible(heartbeat.note.as_bytes());
+        note = format!("{note}. Its last report was: {activity}");
+    }
+    context.note(&note);
 }
 
 /// Late events and dead letters do not expire, so somebody has to discard them.
