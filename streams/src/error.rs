@@ -80,7 +80,7 @@ pub enum Error {
     },
 
     /// An operator failed in a way that skipping a record does not repair, as on a window's result.
-    #[error("step `{step}` failed: {cause}. Correct the program and start it again")]
+    #[error("operator `{step}` failed: {cause}. Correct the program and start it again")]
     Step {
         /// The operator's name.
         step: String,

@@ -201,7 +201,7 @@ impl<K: Key, V: Value> Stream<K, V> {
         let node = &mut graph.nodes[self.subject];
         node.wants_history = true;
         let problem = format!(
-            "`from_history` must directly follow a step that works by key, and follows `{}`",
+            "`from_history` must directly follow an operator that works by key, and follows `{}`",
             node.name
         );
         let is_wrong = !node.is_keyed;

@@ -73,7 +73,7 @@ impl Disk {
     pub(crate) fn new(app: &str, backend: Option<Backend>) -> Result<Self> {
         if let Some(Backend::Disk(parent)) = backend {
             let folder = parent.join(app);
-            let problem = "another copy uses it. Give each copy its own folder".to_owned();
+            let problem = "another instance uses it. Give each instance its own folder".to_owned();
             return Self::lock(&folder)?.ok_or(Error::Store {
                 folder,
                 problem,

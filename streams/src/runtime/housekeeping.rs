@@ -108,7 +108,7 @@ impl<'a> Housekeeping<'a> {
         });
         if is_taken && self.published.is_empty() {
             return Err(Error::Invalid(format!(
-                "another copy has the instance id {id:?}. Give each copy its own"
+                "another instance has the instance id {id:?}. Give each instance its own"
             )));
         }
         Ok(())

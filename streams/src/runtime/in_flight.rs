@@ -87,7 +87,9 @@ fn conflict(draft: &Draft, input: &Input) -> Option<String> {
         );
     }
     if let Some(operator) = draft.plan.new_sorter(topic, &draft.old) {
-        return Some(format!("gives `{operator}` behind it `in_time_order`"));
+        return Some(format!(
+            "gives operator `{operator}` behind it `in_time_order`"
+        ));
     }
     Route::of(&draft.old, topic)?.conflict_with(&Route::of(&draft.stored, topic)?)
 }

@@ -28,7 +28,7 @@ pub(super) async fn check(
         };
         if !existing.contains_key(log) {
             return Err(Error::Incompatible(format!(
-                "its state log {log} was deleted"
+                "its changelog {log} was deleted"
             )));
         }
         if has_state_without_offsets(instance, commits, log, stage.tasks).await? {

@@ -26,11 +26,19 @@ impl Status {
             let (stage, step, index) = (&of.stage, &of.name, of.index);
             format!(",stage=\"{stage}\",step=\"{step}\",index=\"{index}\"")
         };
-        page.family("step_events_total", "counter", "Events that a step took.")?;
+        page.family(
+            "step_events_total",
+            "counter",
+            "Events that an operator took.",
+        )?;
         for step in &self.steps {
             page.sample("", &labels(step), step.events)?;
         }
-        page.family("step_seconds_total", "counter", "Time that a step ran.")?;
+        page.family(
+            "step_seconds_total",
+            "counter",
+            "Time that an operator ran.",
+        )?;
         for step in &self.steps {
             page.sample("", &labels(step), step.busy_time.as_secs_f64())?;
         }
@@ -78,7 +86,7 @@ impl Status {
         page.family(
             "restore_records_left",
             "gauge",
-            "State log records left to restore.",
+            "Changelog records left to restore.",
         )?;
         page.tasks(&self.tasks, |task| task.restore_records_left.or(Some(0)))?;
         page.family(

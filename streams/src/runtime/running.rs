@@ -171,7 +171,7 @@ async fn run_sessions(
             Err(error @ Error::Store { is_damaged, .. }) if is_damaged && !has_rebuilt => {
                 instance.warn(
                     "store",
-                    format_args!("{error}. It is rebuilt from the state log"),
+                    format_args!("{error}. It is rebuilt from the changelog"),
                 );
                 stores.discard(&instance.stop).await?;
                 has_rebuilt = true;
@@ -212,8 +212,8 @@ fn warn_of_removal(instance: &Instance) {
     instance.warn(
         "removed",
         format_args!(
-            "this copy was removed from the group, which happens after {timeout} s of silence. It \
-             drops what it has not committed and joins again"
+            "this instance was removed from the group, which happens after {timeout} s of \
+             silence. It drops what it has not committed and joins again"
         ),
     );
 }

@@ -56,8 +56,8 @@ impl<'a> Watchdog<'a> {
                     return Error::step(step, cause);
                 }
                 let note = format!(
-                    "a call of step `{step}` has not returned for {} s, and holds all tasks of \
-                     its worker",
+                    "a call of operator `{step}` has not returned for {} s, and holds all tasks \
+                     of its worker",
                     lasted.as_secs()
                 );
                 instance.warn(&format!("call of {step}"), &note);

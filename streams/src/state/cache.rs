@@ -245,13 +245,13 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
         let value = self.format.read(value)?;
         match self.check.as_ref().is_none_or(|fits| fits(&meta, &value)) {
             true => Ok((meta, value)),
-            false => Err("it names a part of itself or of the step that does not exist".into()),
+            false => Err("it names a part of itself or of the operator that does not exist".into()),
         }
     }
 
     fn unreadable(&self, error: impl std::fmt::Display) -> Error {
         Error::Incompatible(format!(
-            "an entry of step `{}` cannot be read: {error}",
+            "an entry of operator `{}` cannot be read: {error}",
             self.step
         ))
     }

@@ -144,7 +144,7 @@ impl Store {
         parsed.map_err(|error| {
             let key = key.escape_ascii();
             Error::Incompatible(format!(
-                "the entry `{key}` of a state log cannot be read: {error}"
+                "the entry `{key}` of a changelog cannot be read: {error}"
             ))
         })
     }

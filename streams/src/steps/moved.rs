@@ -37,7 +37,9 @@ pub(crate) fn mover<K: Key, V: Value + Stored>(is_table: bool) -> Mover {
             let format = Format::<V>::new(setup.upgrades);
             source::<K, V>(move |record, head| {
                 decode(&format, record, head).map_err(|error| {
-                    Error::Incompatible(format!("an event in a moved topic is unreadable: {error}"))
+                    Error::Incompatible(format!(
+                        "an event in a repartition topic is unreadable: {error}"
+                    ))
                 })
             })
         }),

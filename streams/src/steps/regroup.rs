@@ -27,7 +27,9 @@ pub(crate) fn membership<J: Key, W>((group, value): (J, W)) -> Membership<W> {
 pub(super) fn read_key<K: Key>(pass: &Pass<'_>, bytes: Option<&[u8]>) -> Result<K> {
     K::read(bytes).map_err(|error| {
         let step = &pass.step().node.name;
-        Error::Incompatible(format!("a key of step `{step}` cannot be read: {error}"))
+        Error::Incompatible(format!(
+            "a key of operator `{step}` cannot be read: {error}"
+        ))
     })
 }
 

@@ -71,7 +71,7 @@ fn admit(
     } else if !pattern::matches(allowed, &topic) {
         format!("which does not match {allowed}")
     } else if used.len() == MAX_CHOSEN_TOPICS {
-        format!("and a step writes at most {MAX_CHOSEN_TOPICS} topics")
+        format!("and an operator writes at most {MAX_CHOSEN_TOPICS} topics")
     } else {
         let topic = Arc::from(topic);
         used.insert(Arc::clone(&topic));

@@ -227,13 +227,14 @@ impl Effects {
         // No replay can put a change back in its place, and the next change may build on it.
         if input.is_moved() && input.is_table && moved::is_event(record) {
             let cause = format!(
-                "{cause}. The event (key {:?}, offset {offset} of {topic}/{partition}) is a change \
-                 of a table, so it cannot be set aside; it comes again at the next start",
+                "{cause}. The event (key {:?}, offset {offset} of {topic}/{partition}) is a \
+                 change of a table, so it cannot become a dead letter; it comes again at the next \
+                 start",
                 shown_key(record.key.as_deref())
             );
             return Err(Error::step(step, cause));
         }
-        let in_step = || format!("step `{step}`: {cause}");
+        let in_step = || format!("operator `{step}`: {cause}");
         let tolerance = self.plan.tolerance;
         if tolerance.on_unreadable == OnUnreadable::Stop {
             return Err(Error::Poison {

@@ -102,8 +102,8 @@ impl Pass<'_> {
         let mut buffer = Vec::new();
         let key = shown_key(key_bytes(&event.key, &mut buffer));
         let cause = format!(
-            "{cause}. The event (key {key:?}, time {}) was computed, so it has no \
-             record to set aside; it comes again at the next start",
+            "{cause}. The event (key {key:?}, time {}) was computed, so it has no record that \
+             could become a dead letter; it comes again at the next start",
             event.time
         );
         Err(Error::step(step, cause))

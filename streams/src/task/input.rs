@@ -402,7 +402,7 @@ impl Input {
 pub(crate) fn check_state_key(key: Option<&[u8]>) -> Result<(), String> {
     if key.is_some_and(|key| key.len() > MAX_STATE_KEY_BYTES) {
         return Err(format!(
-            "steps with state take keys of up to {MAX_STATE_KEY_BYTES} bytes"
+            "stateful operators take keys of up to {MAX_STATE_KEY_BYTES} bytes"
         ));
     }
     Ok(())

@@ -409,7 +409,7 @@ mod tests {
             let plan = super::Plan::new("app", &driver.graph, &topics, &stored, driver.tolerance);
             let mut plan = plan.unwrap();
             stored = plan.succeed(&stored).unwrap();
-            ["lacks the step `count`", "` is back"]
+            ["lacks the operator `count`", "` is back"]
                 .map(|words| plan.warnings.iter().filter(|it| it.contains(words)).count())
         });
         assert_eq!(warnings, [[0, 0], [1, 0], [0, 1], [0, 0]]);

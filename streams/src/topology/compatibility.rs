@@ -22,8 +22,8 @@ impl Plan {
         }
         if let Some(name) = duplicate(self.stages.iter().map(|stage| &*stage.name)) {
             return Err(Error::Incompatible(format!(
-                "the steps of stage `{name}` no longer run together, but share a state log. Keep \
-                 what led their events to one moved topic, or restore a savepoint"
+                "the operators of stage `{name}` no longer run together, but share a changelog. \
+                 Keep what led their events to one repartition topic, or restore a savepoint"
             )));
         }
         let mut new = stored::Plan {
@@ -57,10 +57,10 @@ impl Plan {
         for (name, before) in &old.state {
             if before.is_used && !new.state[name].is_used {
                 self.warnings.push(format!(
-                    "this program lacks the step `{name}`, which misses all events from now on. \
-                     The rows that it has given stay in later steps and outputs. If this is an \
-                     earlier program that has started by mistake, stop it and restart the other \
-                     copies"
+                    "this program lacks the operator `{name}`, which misses all events from now \
+                     on. The rows that it has given stay in later operators and outputs. If this \
+                     is an earlier program that has started by mistake, stop it and restart the \
+                     other instances"
                 ));
             }
         }
@@ -251,7 +251,7 @@ fn step_state(
     if let Some(conflict) = conflict {
         let name = &step.node.name;
         return Err(Error::Incompatible(format!(
-            "step `{name}` {conflict}. Under another name the step begins with empty state"
+            "operator `{name}` {conflict}. Under another name the operator begins with empty state"
         )));
     }
     let count = state.formats.len().max(stores.len());

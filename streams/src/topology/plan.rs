@@ -118,8 +118,8 @@ impl Plan {
         let read = placed.iter().filter_map(|placed| placed.node.reading());
         if let Some(topic) = duplicate(read.map(|reading| &*reading.topic.name)) {
             return Err(Error::Invalid(format!(
-                "two steps need the topic {topic}. Give one another name with `.named(\"..\")`, \
-                 or let only one pattern match it"
+                "two operators need the topic {topic}. Give one another name with \
+                 `.named(\"..\")`, or let only one pattern match it"
             )));
         }
         let everywhere = graph.everywhere.iter();
@@ -481,8 +481,8 @@ fn check(app: &str, graph: &Graph) -> Result<(), String> {
     let keyed = graph.nodes.iter().filter(|node| node.is_keyed);
     match duplicate(keyed.map(|node| &*node.name)) {
         Some(name) => Err(format!(
-            "two steps are called `{name}`, and state is stored under a step's name. Give one \
-             another name with `.named(\"..\")`"
+            "two operators are called `{name}`, and state is stored under an operator's name. \
+             Give one another name with `.named(\"..\")`"
         )),
         None => Ok(()),
     }

@@ -85,7 +85,7 @@ fn a_failure_on_an_event_without_a_record_ends_the_app() {
     ];
     for (step, error) in errors {
         assert!(
-            error.starts_with(&format!("step `{step}` failed")),
+            error.starts_with(&format!("operator `{step}` failed")),
             "{error}"
         );
         assert!(
@@ -117,7 +117,7 @@ fn an_event_that_fails_after_it_has_waited_for_the_watermark_is_dead() {
 }
 
 #[test]
-#[should_panic = "step `to` failed: the result cannot be written"]
+#[should_panic = "operator `to` failed: the result cannot be written"]
 fn a_computed_result_that_cannot_be_written_ends_the_app() {
     let test = Fixture::new(|events| {
         let windows = events.window(Tumbling::of(minutes(1))).count();
@@ -242,7 +242,7 @@ fn a_topic_is_not_read_both_with_and_without_nulls() {
 }
 
 #[test]
-#[should_panic = "the record at offset 0 of in/0 cannot be processed: step `try_map`: invalid"]
+#[should_panic = "the record at offset 0 of in/0 cannot be processed: operator `try_map`: invalid"]
 fn the_app_can_stop_at_the_first_bad_record() {
     let app = App::new("test").unreadable(OnUnreadable::Stop);
     app.stream(&text("in")).try_map(|text| text.parse::<u8>());
@@ -252,7 +252,7 @@ fn the_app_can_stop_at_the_first_bad_record() {
 }
 
 #[test]
-#[should_panic = "two steps are called `count`"]
+#[should_panic = "two operators are called `count`"]
 fn a_second_step_of_a_kind_needs_a_name() {
     Fixture::new(|events| events.count().changes().count().changes()).take();
 }
@@ -288,7 +288,7 @@ fn a_failure_on_a_moved_change_of_a_table_ends_the_app() {
         joined.changes().map(|_| String::new())
     });
     for (step, key, error) in [("regroup", "x", regrouped), ("table_join", "k", joined)] {
-        let start = format!("step `{step}` failed: panicked: a bug. The event (key \"{key}\"");
+        let start = format!("operator `{step}` failed: panicked: a bug. The event (key \"{key}\"");
         assert!(error.starts_with(&start), "{error}");
         assert!(error.contains("is a change of a table"), "{error}");
     }

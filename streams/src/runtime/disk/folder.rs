@@ -55,7 +55,7 @@ impl Folder {
     pub(super) fn require_lock(&self) -> Result<()> {
         match is_at(&self.held(), &self.path.join(LOCK)) {
             true => Ok(()),
-            false => Err(self.damaged("it was deleted while this copy ran".to_owned())),
+            false => Err(self.damaged("it was deleted while this instance ran".to_owned())),
         }
     }
 
@@ -64,8 +64,8 @@ impl Folder {
         if self.require_lock().is_err() {
             *self.held() = try_lock(&self.path)?.ok_or_else(|| Error::Store {
                 folder: self.path.clone(),
-                problem: "it was deleted while this copy ran, and another copy has taken its \
-                          place. Start this one again"
+                problem: "it was deleted while this instance ran, and another instance has taken \
+                          its place. Start this one again"
                     .to_owned(),
                 is_damaged: false,
             })?;
@@ -167,8 +167,8 @@ fn is_at(_: &File, path: &Path) -> bool {
 pub(super) fn unusable(folder: &Path, error: &io::Error) -> Error {
     let problem = format!(
         "{error}. It holds {} MiB, and must be writable with room for eight times the state. \
-         Repair that, or choose another place with `App::state`. While no copy uses the folder \
-         it can be deleted, and is rebuilt from the state log",
+         Repair that, or choose another place with `App::state`. While no instance uses the folder \
+         it can be deleted, and is rebuilt from the changelog",
         bytes_in(folder) >> 20
     );
     Error::Store {

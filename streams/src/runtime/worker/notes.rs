@@ -52,7 +52,10 @@ impl Notes {
                 ))
             });
         if let Some((time, step)) = each.max().filter(|(time, _)| *time >= SLOW_EVENT) {
-            let note = format!("step `{step}` takes {} ms for an event", time.as_millis());
+            let note = format!(
+                "operator `{step}` takes {} ms for an event",
+                time.as_millis()
+            );
             self.slow = Some((note, instance.now().elapsed));
         }
         if counts.stragglers > 0 {
@@ -68,7 +71,7 @@ impl Notes {
             instance.warn("left out", note);
         }
         for (step, (topic, reason)) in &counts.set_aside {
-            let subject = format!("step `{step}` sends records to {topic}");
+            let subject = format!("operator `{step}` sends records to {topic}");
             let advice = match *topic == topics::late(&instance.settings.name) {
                 true => ". `Topic::disorder` allows for disorder, and `max_delay` for pauses",
                 false => "",

@@ -261,7 +261,7 @@ impl Slot {
         self.session.instance.warn(
             "stale",
             format_args!(
-                "the checkpoint of {topic}/{partition} {cause}. It is rebuilt from the state log"
+                "the checkpoint of {topic}/{partition} {cause}. It is rebuilt from the changelog"
             ),
         );
         self.store.clear()?;

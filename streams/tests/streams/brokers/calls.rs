@@ -82,7 +82,7 @@ async fn a_stuck_function_ends_its_copy_and_another_takes_the_task() {
     let mut stuck = cluster.start(stuck.session_timeout(PATIENCE)).await;
     let error = in_time(stuck.wait()).await.unwrap_err().to_string();
     assert!(
-        error.contains("step `wait` failed: a call in task read.in/0"),
+        error.contains("operator `wait` failed: a call in task read.in/0"),
         "{error}"
     );
     let (other, _) = sticking(app());
@@ -99,7 +99,7 @@ async fn a_stuck_function_is_named_and_does_not_hold_a_stop() {
         .http("127.0.0.1:0");
     let (stuck, _release) = sticking(settings.max_call_time(PATIENCE * 10));
     let mut stuck = cluster.start(stuck).await;
-    let named = "a call of step `wait` has not returned";
+    let named = "a call of operator `wait` has not returned";
     until(&mut stuck, |status| {
         status.notes.iter().any(|it| it.contains(named))
     })
@@ -130,7 +130,9 @@ async fn a_slow_function_commits_as_it_goes_and_is_named() {
         .to(&numbers("out"));
     let mut copy = cluster.start(app).await;
     until(&mut copy, |it| {
-        it.notes.iter().any(|it| it.contains("step `slow` takes"))
+        it.notes
+            .iter()
+            .any(|it| it.contains("operator `slow` takes"))
     })
     .await;
     let (_, metrics) = http_get(copy.http_address().unwrap(), "/metrics").await;

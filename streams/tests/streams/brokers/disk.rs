@@ -57,7 +57,7 @@ async fn a_start_reads_only_what_the_checkpoint_lacks_and_rebuilds_a_damaged_one
     cluster.await_output("a=3 b=2").await;
     assert_eq!(copy.status().restored_records, 1);
     cluster
-        .assert_refused(in_folder(folder.path()), "another copy uses it")
+        .assert_refused(in_folder(folder.path()), "another instance uses it")
         .await;
     copy.stop().await.unwrap();
 

@@ -61,7 +61,7 @@ async fn changes_whose_times_may_fall_are_read_before_a_step_begins_to_sort() {
     cluster.send_to("in", "k", "2", at("10:00")).await;
     let bad = summing(false, false);
     cluster.assert_refused(bad, "a bad release").await;
-    let reason = "gives step `regroup` behind it `in_time_order`";
+    let reason = "gives operator `regroup` behind it `in_time_order`";
     cluster.assert_refused(summing(true, true), reason).await;
 
     cluster.run(summing(false, true)).await;

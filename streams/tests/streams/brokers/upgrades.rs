@@ -67,7 +67,7 @@ async fn state_of_another_type_is_refused_unless_it_is_converted() {
     let (careless, other, careful) = (app(), app(), app());
     halves(&careless);
     cluster
-        .assert_refused(careless, "step `aggregate` has stored another type")
+        .assert_refused(careless, "operator `aggregate` has stored another type")
         .await;
     other
         .stream(&text("in"))

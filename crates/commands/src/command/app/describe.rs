@@ -37,8 +37,10 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     let app = StoredApp::get(context, &client, &options.app, &what).await?;
     let plan = app.plan(&what)?;
     if app.is_unfinished() {
-        context
-            .note("`app reset` or `app restore` has not finished, so no copy starts. Run it again");
+        context.note(
+            "`app reset` or `app restore` has not finished, so no instance starts. Run it \
+                   again",
+        );
     }
     if let Some(cause) = app.halt() {
         context.note(&format!(
@@ -95,7 +97,7 @@ fn text(app: &Described, now_ms: i64) -> String {
     let mut summary = Summary::default();
     summary
         .line("APP", &app.app)
-        .line("COPIES", app.copies.len());
+        .line("INSTANCES", app.copies.len());
     if !app.unused_state.is_empty() {
         summary.line("UNUSED STATE", app.unused_state.join(", "));
     }
@@ -104,7 +106,7 @@ fn text(app: &Described, now_ms: i64) -> String {
             .line("PLAN", "none until the app starts")
             .to_string();
     }
-    let mut stages = Table::new(["STAGE", "TASKS", "READS", "STEPS", "WRITES"]);
+    let mut stages = Table::new(["STAGE", "TASKS", "READS", "OPERATORS", "WRITES"]);
     for stage in &app.stages {
         let inputs: Vec<_> = stage.inputs.iter().map(|input| &*input.topic).collect();
         let (steps, outputs) = (stage.steps.join(", "), stage.outputs.join(", "));

@@ -53,7 +53,7 @@ pub(super) async fn run(context: &CommandContext) -> Result<(), Failure> {
             tasks: stages.iter().map(|stage| u64::from(stage.tasks)).sum(),
         });
     }
-    let mut table = Table::new(["APP", "COPIES", "STAGES", "TASKS"]);
+    let mut table = Table::new(["APP", "INSTANCES", "STAGES", "TASKS"]);
     for app in &apps {
         table.row([&app.app, &app.copies, &app.stages, &app.tasks]);
     }

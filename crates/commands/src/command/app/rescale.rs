@@ -43,8 +43,8 @@ impl Rescaling {
         let mut steps = plan.state.iter();
         if let Some((step, _)) = steps.find(|(_, it)| it.is_used && it.paired_stores.is_none()) {
             return Err(format!(
-                "the app was built with highwater-streams 0.1.1, which does not record the form of \
-                 the keys of step `{step}`"
+                "the app was built with highwater-streams 0.1.1, which does not record the form \
+                 of the keys of operator `{step}`"
             ));
         }
         plan.state.retain(|_, step| step.paired_stores.is_some());

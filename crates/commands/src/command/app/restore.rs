@@ -26,9 +26,9 @@ use crate::failure::Failure;
 use crate::offset_spec::OffsetSpec;
 use crate::positions;
 
-const MISPLACED: &str = "warning: some keys were in other tasks than murmur2 gives for them. Where \
-                         two tasks had state of one key, only that of murmur2's task is kept. \
-                         `highwater app reset` computes all state anew";
+const MISPLACED: &str = "warning: some keys were in other tasks than murmur2 gives for them. \
+                         Where two tasks had state of one key, only that of murmur2's task is \
+                         kept. `highwater app reset` computes all state again";
 
 const TIME_SET_BACK: &str = "note: the tasks had different watermarks, and all go on from the \
                              lowest. An event that only some would have found late may open a \
@@ -121,7 +121,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
 /// Prepares `--tasks`, if the savepoint allows it.
 fn plan_rescaling(head: &mut Head, tasks: u32, what: &str) -> Result<Rescaling, Failure> {
     if is_filling(head) {
-        let why = "a new step had yet to get old records when the savepoint was made";
+        let why = "a new operator had yet to get old records when the savepoint was made";
         return Err(Failure::new(what, why).remedy(
             "restore it without --tasks, let the app read them, and make a new savepoint",
         ));

@@ -91,7 +91,7 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
     if after.offsets != before.offsets || !after.unstable.is_empty() {
         return Err(
             Failure::new(&what, "it has run meanwhile; nothing was saved")
-                .remedy("stop all its copies, and try again"),
+                .remedy("stop all its instances, and try again"),
         );
     }
     if is_overtaken(&client, &app, &head).await.map_err(failure)? {

@@ -137,7 +137,7 @@ async fn read_last(
 }
 
 fn text(records: &VecDeque<SetAside>) -> String {
-    let mut table = Table::new(["FROM", "STEP", "KEY", "VALUE", "REASON"]);
+    let mut table = Table::new(["FROM", "OPERATOR", "KEY", "VALUE", "REASON"]);
     for record in records {
         let from = record
             .from

@@ -224,8 +224,8 @@ impl StoredApp {
         if self.copies.is_empty() {
             return Ok(());
         }
-        let remedy = "stop all its copies; one that was killed, or whose leaving a recovery has \
-                      lost, counts until its session ends";
+        let remedy = "stop all its instances; one that was killed, or whose leaving a recovery \
+                      has lost, counts until its session ends";
         Err(Failure::new(what, "it is running; nothing was done").remedy(remedy))
     }
 }

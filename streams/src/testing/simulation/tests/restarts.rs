@@ -267,7 +267,7 @@ fn an_entry_of_the_task_that_cannot_be_read_is_an_error() {
         let driver = app.test();
         driver.store(key.as_bytes(), &[1]);
         let error = driver.run(|simulation| Ok(simulation.crash().err()));
-        let cause = format!("the entry `{key}` of a state log cannot be read");
+        let cause = format!("the entry `{key}` of a changelog cannot be read");
         assert!(
             matches!(&error, Some(Error::Incompatible(text)) if text.starts_with(&cause)),
             "{key}: {error:?}"
