@@ -1,9 +1,11 @@
 //! An app continues from what highwater-streams 0.1.2 has stored, with events in each of its
 //! buffers, and loses none of them.
 //!
-//! The files of this folder have the form of savepoints, without their last line and without the
-//! ids of topics. Their records are those of the release's tasks in the in-memory simulation, which
-//! can stop between any two commits.
+//! The files of this folder are savepoints without their last line and without the ids of topics.
+//! The release's `app savepoint` wrote them, after its library had run on a broker.
+//!
+//! `replaced_rows` and `provisional_watermarks` need a stop between two particular commits. Their
+//! records are those of the release's tasks in its in-memory simulation, which can stop there.
 
 mod cases;
 
