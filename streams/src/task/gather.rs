@@ -28,10 +28,10 @@ impl Task {
                 moved.forget_silent_strangers(now);
             }
         }
+        self.note_releases();
         if let Some(consumed) = self.gather_retries(most, now)? {
             return Ok(consumed);
         }
-        self.note_releases();
         let mut consumed = 0;
         let mut has_skipped_poison = false;
         loop {

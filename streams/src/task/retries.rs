@@ -224,9 +224,11 @@ impl Task {
         input.check_placement(&arrival.record)?;
         let has_panicked = self.effects.quarantine.has_panicked(&arrival);
         if !self.effects.drops_at_source(input, &arrival)? {
-            let order = order_at(input.position_of_retried());
+            let mut order = order_at(input.position_of_retried());
+            self.place_straggler(arrival.input, &mut order);
             let origin = self.chunk.add(arrival);
-            retry_input.partition.source.accept(time, order, origin);
+            let source = &mut self.retries[index].partition.source;
+            source.accept(time, order, origin);
         }
         Ok(has_panicked)
     }

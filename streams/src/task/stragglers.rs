@@ -81,7 +81,8 @@ impl Task {
         };
         self.effects.counts.stragglers += u64::from(!order.position.by_clock);
         // The sum of the offsets rises with each record, also across restarts.
-        let offsets = self.inputs.iter().map(|input| input.position);
+        let retries = self.retries.iter().map(|retry| &retry.partition);
+        let offsets = self.inputs.iter().chain(retries).map(|it| it.position);
         *order = straggler_at(position, offsets.fold(0, u64::wrapping_add));
     }
 }
