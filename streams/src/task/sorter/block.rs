@@ -144,7 +144,7 @@ impl<V: Stored> Blocks<V> {
             self.round_trips
                 .note(&self.format, &held.event.value, written)?;
             let has_key = key_bytes(&held.event.key, &mut draft.key).is_some();
-            draft.add(value, has_key, held.origin.as_deref())?;
+            draft.add(value, has_key, &held.origin)?;
             if draft.is_full() {
                 break;
             }
@@ -157,8 +157,9 @@ impl<V: Stored> Blocks<V> {
         parts::write(log, &self.key(number), Some(&bytes), 0)?;
 
         // A record would otherwise keep the whole batch in memory that it has arrived in.
-        let origins = events.iter_mut().filter_map(|it| it.origin.as_mut());
-        let arrivals = origins.filter_map(|kept| kept.arrival.as_mut());
+        let arrivals = events
+            .iter_mut()
+            .filter_map(|it| it.origin.arrival.as_mut());
         for (arrival, copy) in arrivals.zip(open_batch(batch)?) {
             arrival.record = Record {
                 offset: arrival.record.offset,
@@ -215,16 +216,16 @@ impl Draft {
         &mut self,
         value: Range<usize>,
         has_key: bool,
-        origin: Option<&KeptOrigin>,
+        origin: &KeptOrigin,
     ) -> Result<(), BoxError> {
         self.bytes.extend_from_slice(&self.key);
         let key = value.end..self.bytes.len();
-        if let Some(carried) = origin.and_then(|kept| kept.carried.clone()) {
+        if let Some(carried) = origin.carried.clone() {
             let stored = carried.into_stored().unwrap_or_default();
             postcard::to_extend(&stored, &mut self.bytes)?;
         }
         let metadata = key.end..self.bytes.len();
-        let arrival = origin.and_then(|kept| kept.arrival.as_ref());
+        let arrival = origin.arrival.as_ref();
         let record = arrival.map(|it| self.add_record(it)).transpose()?;
         self.events.push(Encoded {
             key: has_key.then_some(key),
@@ -315,13 +316,11 @@ fn read_origin(
     event: &HeldEvent<'_>,
     sources: &[Source],
     records: &[Record],
-) -> Result<Option<Box<KeptOrigin>>, BoxError> {
-    let mut kept = KeptOrigin {
-        arrival: None,
-        carried: None,
-    };
+) -> Result<KeptOrigin, BoxError> {
+    let mut kept = KeptOrigin::default();
     if !event.metadata.is_empty() {
-        kept.carried = Some(Carried::from_stored(postcard::from_bytes(event.metadata)?));
+        let carried = Carried::from_stored(postcard::from_bytes(event.metadata)?);
+        kept.carried = Some(Box::new(carried));
     }
     if let Some(place) = event.record {
         let missing = "an event names a record that its block lacks";
@@ -336,11 +335,11 @@ fn read_origin(
             // After an upgrade or with another number of tasks, no dead letter could be replayed.
             None if kept.carried.is_none() => {
                 let topic = (!source.is_repartition_topic).then_some(&*source.topic);
-                kept.carried = Some(Carried::of_record(&record, topic, source.partition, true));
+                let carried = Carried::of_record(&record, topic, source.partition, true);
+                kept.carried = Some(Box::new(carried));
             }
             None => {}
         }
     }
-    let has_origin = kept.arrival.is_some() || kept.carried.is_some();
-    Ok(has_origin.then(|| Box::new(kept)))
+    Ok(kept)
 }

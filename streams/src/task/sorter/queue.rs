@@ -19,13 +19,15 @@ use crate::{BoxError, Key, Stored};
 /// An event that waits beyond its pass. Its [`Origin`] is void.
 pub(super) struct Held<K, V> {
     pub(super) event: Event<K, V>,
-    pub(super) origin: Option<Box<KeptOrigin>>,
+    pub(super) origin: KeptOrigin,
 }
 
 /// What the [`Origin`] of a held event referred to.
+#[derive(Default)]
 pub(super) struct KeptOrigin {
     pub(super) arrival: Option<Arrival>,
-    pub(super) carried: Option<Carried>,
+    /// Few events have this.
+    pub(super) carried: Option<Box<Carried>>,
 }
 
 /// Held events in ascending order. There is at least one.
@@ -234,17 +236,14 @@ impl<K: Key, V: Stored> Queue<K, V> {
             self.used_up.extend(PeekMut::pop(run).block);
         }
         let Held { mut event, origin } = held;
-        let Some(kept) = origin else {
-            return Some(event);
-        };
-        if let Some(arrival) = kept.arrival {
+        if let Some(arrival) = origin.arrival {
             if pass.drops_held(usize::from(!self.is_left), &arrival) {
                 return None;
             }
             event.origin = pass.chunk.add(arrival);
         }
-        if let Some(carried) = kept.carried {
-            event.origin = pass.carry(event.origin, carried);
+        if let Some(carried) = origin.carried {
+            event.origin = pass.carry(event.origin, *carried);
         }
         Some(event)
     }
@@ -335,22 +334,16 @@ impl<K: Key, V: Stored> Queue<K, V> {
 impl<K, V> Held<K, V> {
     fn new(pass: &Pass<'_>, mut event: Event<K, V>) -> Self {
         let origin = std::mem::replace(&mut event.origin, Origin::NONE);
-        let mut kept = None;
-        if origin != Origin::NONE {
-            kept = Some(Box::new(KeptOrigin {
-                arrival: pass.chunk.arrival(origin).cloned(),
-                carried: pass.chunk.carried(origin).cloned(),
-            }));
-        }
-        Self {
-            event,
-            origin: kept,
-        }
+        let origin = KeptOrigin {
+            arrival: pass.chunk.arrival(origin).cloned(),
+            carried: pass.chunk.carried(origin).cloned().map(Box::new),
+        };
+        Self { event, origin }
     }
 
     /// A value is measured only when it is written, so its record stands for it.
     fn estimated_bytes(&self) -> usize {
-        let arrival = self.origin.as_ref().and_then(|kept| kept.arrival.as_ref());
+        let arrival = self.origin.arrival.as_ref();
         let value = arrival.and_then(|arrival| arrival.record.value.as_ref());
         size_of::<Self>() + 2 * value.map_or(0, |value| value.len())
     }
