@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::RESULTS;
+use super::few::Few;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
 use crate::task::{Event, HeldEvents, Pass, Setup, Sorter, Step};
@@ -26,7 +27,7 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, span: Duration) -> No
 
 struct Deduplicate<K, V> {
     sorter: Sorter<K, V>,
-    passed: Cache<K, Vec<Passed>, ()>,
+    passed: Cache<K, Few<Passed>, ()>,
     expiry: Expiry<K>,
     /// Plans of version 1 kept the time of each key's newest event, and those of the others.
     old_newest: Cache<K, Time, ()>,
@@ -50,7 +51,7 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
             old_keys: 0,
         };
         step.passed.scan(setup.store, |key, passed| {
-            let from = remembered_from(&passed).unwrap_or(Time::MIN);
+            let from = remembered_from(passed.as_slice()).unwrap_or(Time::MIN);
             step.expiry.watch(key, from);
         })?;
         step.old_newest.scan(setup.store, |key, time| {
@@ -72,10 +73,11 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
                 .replace(store, key, None)?
                 .unwrap_or_default();
             let all = others.into_iter().chain([newest]).map(|time| (time, time));
-            self.passed.replace(store, key, Some((all.collect(), ())))?;
+            self.passed
+                .replace(store, key, Some((Vec::from_iter(all).into(), ())))?;
         }
         let entry = self.passed.get(store, key)?;
-        Ok(entry.map_or(&[], |(passed, ())| passed))
+        Ok(entry.map_or(&[], |(passed, ())| passed.as_slice()))
     }
 
     /// Whether an event passes, which is then noted.
@@ -93,13 +95,14 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
             return Ok(false);
         }
         let from = event.time.max(watermark);
+        let new = (event.time, from);
         self.passed.update(pass.store, &event.key, |entry| {
-            let (passed, ()) = entry.get_or_insert_with(|| {
+            if let Some((passed, ())) = entry {
+                passed.retain_and_push(is_remembered, new);
+            } else {
                 self.expiry.watch(event.key.clone(), from);
-                (Vec::with_capacity(1), ())
-            });
-            passed.retain(is_remembered);
-            passed.push((event.time, from));
+                *entry = Some((Few::One(new), ()));
+            }
         })?;
         Ok(true)
     }
@@ -120,8 +123,8 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
 impl<K: Key, V: Value + Stored> Step for Deduplicate<K, V> {
     fn run(&mut self, pass: &mut Pass<'_>) -> Result<()> {
         let events = pass.take(0);
+        let mut out = Vec::with_capacity(events.len());
         self.sorter.admit(pass, events)?;
-        let mut out = Vec::new();
         while let Some(event) = self.sorter.next(pass)? {
             if self.admits(pass, &event)? {
                 out.push(event);

@@ -1,26 +1,36 @@
 //! The order in which a step's state entries fall due.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, VecDeque};
 use std::hash::Hash;
 use std::time::Duration;
 
 use super::Time;
+use crate::state::HashMap;
+
+/// The queue of ascending timers keeps room for this many.
+const SPARE_TIMERS: usize = 1024;
+
+/// A timer's time and sequence number. The last number tells apart timers that different tasks have
+/// numbered, before the number of tasks was changed.
+type Id = (Time, u64, u64);
 
 /// An index in memory. Entries store their own time and sequence number, and a step rebuilds the
 /// index from them when it opens.
 pub(crate) struct Timers<T> {
-    /// The last number tells apart timers that different tasks have numbered, before the number
-    /// of tasks was changed.
-    queue: BTreeMap<(Time, u64, u32), T>,
+    /// Most timers are set in the order in which they fire, and need no tree.
+    ascending: VecDeque<(Id, T)>,
+    others: BTreeMap<Id, T>,
     next_sequence: u64,
+    added: u64,
 }
 
 impl<T> Timers<T> {
     pub(crate) fn new() -> Self {
         Self {
-            queue: BTreeMap::new(),
+            ascending: VecDeque::new(),
+            others: BTreeMap::new(),
             next_sequence: 0,
+            added: 0,
         }
     }
 
@@ -34,11 +44,12 @@ impl<T> Timers<T> {
     /// Adds a timer that has a sequence number already.
     pub(crate) fn restore(&mut self, due: Time, sequence: u64, item: T) {
         self.next_sequence = self.next_sequence.max(sequence.saturating_add(1));
-        for twin in 0.. {
-            if let Entry::Vacant(free) = self.queue.entry((due, sequence, twin)) {
-                free.insert(item);
-                return;
-            }
+        let id = (due, sequence, self.added);
+        self.added += 1;
+        if self.ascending.back().is_none_or(|(last, _)| *last < id) {
+            self.ascending.push_back((id, item));
+        } else {
+            self.others.insert(id, item);
         }
     }
 
@@ -46,26 +57,41 @@ impl<T> Timers<T> {
     where
         T: PartialEq,
     {
-        let twins = (due, sequence, 0)..=(due, sequence, u32::MAX);
-        let mut found = self.queue.range(twins).filter(|(_, own)| *own == item);
-        if let Some((place, _)) = found.next() {
-            let place = *place;
-            self.queue.remove(&place);
+        // Each removal from the middle of the queue would move half of it.
+        self.others.extend(self.ascending.drain(..));
+        self.shrink();
+        let twins = (due, sequence, 0)..=(due, sequence, u64::MAX);
+        let mut found = self.others.range(twins).filter(|(_, own)| *own == item);
+        if let Some((id, _)) = found.next() {
+            let id = *id;
+            self.others.remove(&id);
         }
     }
 
+    fn first(&self) -> Option<&Id> {
+        let ascending = self.ascending.front().map(|(id, _)| id);
+        let other = self.others.first_key_value().map(|(id, _)| id);
+        ascending.into_iter().chain(other).min()
+    }
+
     pub(crate) fn next_due(&self) -> Option<Time> {
-        self.queue.first_key_value().map(|((due, ..), _)| *due)
+        self.first().map(|(due, ..)| *due)
     }
 
     /// Removes the first timer if it is due at or before `until`.
     pub(crate) fn pop(&mut self, until: Time) -> Option<(Time, u64, T)> {
-        let first = self
-            .queue
-            .first_entry()
-            .filter(|first| first.key().0 <= until)?;
-        let ((due, sequence, _), item) = first.remove_entry();
+        let first = *self.first().filter(|(due, ..)| *due <= until)?;
+        let ascending = self.ascending.pop_front_if(|(id, _)| *id == first);
+        let ((due, sequence, _), item) = ascending.or_else(|| self.others.pop_first())?;
+        self.shrink();
         Some((due, sequence, item))
+    }
+
+    fn shrink(&mut self) {
+        let room = SPARE_TIMERS.max(2 * self.ascending.len());
+        if self.ascending.capacity() > 2 * room {
+            self.ascending.shrink_to(room);
+        }
     }
 }
 
@@ -84,7 +110,7 @@ impl<K: Eq + Hash> Expiry<K> {
         Self {
             time_to_live,
             timers: Timers::new(),
-            deleted: HashMap::new(),
+            deleted: HashMap::default(),
         }
     }
 
@@ -121,6 +147,22 @@ impl<K: Eq + Hash> Expiry<K> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn timers_fire_by_time_and_sequence_in_whatever_order_they_are_set() {
+        let mut timers = Timers::new();
+        for (due, item) in [(2, 'x'), (5, 'e'), (1, 'a'), (5, 'f')] {
+            timers.add(Time::from_millis(due), item);
+        }
+        timers.remove(Time::from_millis(2), 0, &'x');
+        for (due, sequence, item) in [(3, 9, 'c'), (9, 0, 'h'), (3, 9, 'd'), (3, 8, 'b')] {
+            timers.restore(Time::from_millis(due), sequence, item);
+        }
+        timers.add(Time::from_millis(5), 'g');
+        let fired = std::iter::from_fn(|| timers.pop(Time::from_millis(8)));
+        assert_eq!(String::from_iter(fired.map(|it| it.2)), "abcdefg");
+        assert_eq!(timers.next_due(), Some(Time::from_millis(9)));
+    }
 
     #[test]
     fn a_key_that_comes_and_goes_has_one_timer_and_leaves_nothing_behind() {
