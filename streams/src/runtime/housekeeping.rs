@@ -176,6 +176,7 @@ mod tests {
     use crate::runtime::deploying::deploy_for_test;
     use crate::runtime::stores::Stores;
     use crate::runtime::{Backend, Instance, Settings, Until, session};
+    use crate::state::Update;
     use crate::{App, Topic};
 
     #[test]
@@ -204,7 +205,7 @@ mod tests {
         let mut store = stores
             .store(deployment.topics["app-count-state"].0, 1)
             .unwrap();
-        store.apply((b"k".as_slice().into(), Some([1].into())));
+        store.apply(Update::new(b"k", Some(&[1]), false));
         store.write_checkpoint().unwrap();
         let mut owner = session::join(&instance, &deployment).unwrap();
         in_time(owner.next()).await.unwrap();

@@ -49,7 +49,8 @@ struct Slot<E> {
 
 type Check<M, V> = Box<dyn Fn(&M, &V) -> bool + Send>;
 
-/// Invariant: a key whose entry differs from the store's has a slot, also if it was deleted.
+/// Invariant: a key whose entry differs from the store's has a slot. A deleted key may lack one
+/// only while the cache reads nothing from the store.
 pub(crate) struct Cache<K, M, V> {
     step: String,
     prefix: Vec<u8>,
@@ -264,8 +265,12 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
                 continue;
             };
             (slot.is_changed, slot.is_unreported) = (false, false);
-            let old_bytes = std::mem::take(&mut slot.stored_bytes);
-            self.stored_bytes -= old_bytes;
+            let old_bytes = if slot.has_record {
+                slot.stored_bytes
+            } else {
+                0
+            };
+            self.stored_bytes -= std::mem::take(&mut slot.stored_bytes);
             let had_record = std::mem::replace(&mut slot.has_record, slot.entry.is_some());
             if !had_record && !slot.has_record {
                 self.slots.remove(&key);
@@ -274,7 +279,12 @@ impl<K: Key, M: Stored, V: Stored> Cache<K, M, V> {
             write_key(&self.prefix, &key, &mut stored_key);
             let Some((meta, value)) = &slot.entry else {
                 parts::write(log, &stored_key, None, old_bytes)?;
-                self.deleted.push(key);
+                // The slot hides the store's entry until the commit, if a miss would read that.
+                if self.is_complete {
+                    self.slots.remove(&key);
+                } else {
+                    self.deleted.push(key);
+                }
                 continue;
             };
             bytes.clear();
@@ -369,11 +379,12 @@ impl<K: Key, M: Stored, V: Stored> Persist for Cache<K, M, V> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::Update;
 
     /// A cache over a store that has one entry of it.
     fn open() -> (Cache<String, (), ()>, Store) {
         let mut store = Store::default();
-        store.apply((b"step/0/other"[..].into(), Some([].into())));
+        store.apply(Update::new(b"step/0/other", Some(&[]), false));
         let setup = Setup {
             name: "step",
             upgrades: &[],

@@ -12,12 +12,13 @@ mod outline;
 pub(crate) mod parts;
 mod round_trip;
 mod shape;
+mod small_bytes;
 mod store;
 
 pub(crate) use self::cache::{Cache, Persist};
 pub use self::format::Stored;
 pub(crate) use self::format::{Format, Upgrade};
 pub(crate) use self::round_trip::RoundTrips;
-pub(crate) use self::store::{Change, Checkpoint, Landmark, Store, Visit};
+pub(crate) use self::store::{Change, Checkpoint, Landmark, Store, Update, Visit};
 
 pub(crate) type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

@@ -11,7 +11,7 @@ use crate::BoxError;
 use crate::error::Result;
 use crate::task::StateLog;
 
-/// Replaces or deletes a value that had `old_bytes`.
+/// Replaces or deletes a value that had `old_bytes`. That is 0 only if the store has no such entry.
 pub(crate) fn write(
     log: &mut StateLog,
     key: &[u8],
@@ -20,9 +20,10 @@ pub(crate) fn write(
 ) -> Result<(), BoxError> {
     for number in 0..=old_bytes.max(value.map_or(0, <[u8]>::len)) / PART_BYTES {
         let rest = value.and_then(|value| value.get(number * PART_BYTES..));
-        log.write(
+        log.write_entry(
             &part_key(key, number),
             rest.map(|rest| &rest[..rest.len().min(PART_BYTES)]),
+            old_bytes == 0,
         )?;
     }
     Ok(())

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::collections::hash_map::Entry;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,15 +10,43 @@ use highwater_proto::batch::Record;
 use serde::{Deserialize, Serialize};
 
 use super::HashMap;
+use super::small_bytes::SmallBytes;
 use crate::BoxError;
 use crate::error::{Error, Result};
 use crate::task::read_records;
 
 /// The memory that an entry takes in addition to its key and value.
-const ENTRY_OVERHEAD_BYTES: usize = 80;
+const ENTRY_OVERHEAD_BYTES: usize = 100;
 
 /// A key, and its value or `None` to delete it.
 pub(crate) type Change = (Box<[u8]>, Option<Box<[u8]>>);
+
+/// A record of the changelog, for a store to apply.
+pub(crate) struct Update {
+    pub(crate) key: SmallBytes,
+    value: Option<SmallBytes>,
+    is_new: bool,
+}
+
+impl Update {
+    /// `is_new` only if it is certain that the store has no such entry.
+    #[inline]
+    pub(crate) fn new(key: &[u8], value: Option<&[u8]>, is_new: bool) -> Self {
+        Self {
+            key: key.into(),
+            value: value.map(SmallBytes::from),
+            is_new,
+        }
+    }
+}
+
+/// An entry that has changed since the checkpoint was written.
+struct Recent {
+    /// `None` hides an entry of the checkpoint.
+    value: Option<SmallBytes>,
+    /// Otherwise a delete has nothing to hide, so short-lived entries never reach the disk.
+    may_be_saved: bool,
+}
 
 pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 
@@ -70,8 +99,7 @@ pub(crate) struct Store {
     /// The checkpoint's landmark, until the log has shown it. `offset` is the landmark's meanwhile.
     sought: Option<Landmark>,
     checkpoint: Option<Box<dyn Checkpoint>>,
-    /// `None` hides an entry of the checkpoint.
-    recent: HashMap<Box<[u8]>, Option<Box<[u8]>>>,
+    recent: HashMap<SmallBytes, Recent>,
     recent_bytes: usize,
     read_bytes: Cell<u64>,
 }
@@ -125,7 +153,7 @@ impl Store {
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Cow<'_, [u8]>>> {
         let value = match (self.recent.get(key), &self.checkpoint) {
-            (Some(value), _) => value.as_deref().map(Cow::Borrowed),
+            (Some(recent), _) => recent.value.as_deref().map(Cow::Borrowed),
             (None, Some(checkpoint)) => checkpoint.get(key)?.map(Cow::Owned),
             (None, None) => None,
         };
@@ -164,8 +192,8 @@ impl Store {
 
     /// Visits the entries with a prefix, in any order.
     pub(crate) fn scan(&self, prefix: &[u8], visit: &mut Visit<'_>) -> Result<()> {
-        for (key, value) in &self.recent {
-            if let Some(value) = value
+        for (key, recent) in &self.recent {
+            if let Some(value) = &recent.value
                 && key.starts_with(prefix)
             {
                 visit(key, value)?;
@@ -198,7 +226,7 @@ impl Store {
                 .key
                 .filter(|key| key.first().is_some_and(u8::is_ascii))
             {
-                self.apply((key[..].into(), record.value.as_deref().map(Box::from)));
+                self.apply(Update::new(&key, record.value.as_deref(), false));
                 self.passed(landmark);
             }
             Ok(())
@@ -224,16 +252,30 @@ impl Store {
         }
     }
 
-    pub(crate) fn apply(&mut self, (key, value): Change) {
+    pub(crate) fn apply(&mut self, Update { key, value, is_new }: Update) {
         let fixed_bytes = ENTRY_OVERHEAD_BYTES + key.len();
         let size = |value: Option<&[u8]>| fixed_bytes + value.map_or(0, <[u8]>::len);
-        let old = if value.is_none() && self.checkpoint.is_none() {
-            self.recent.remove(&key)
-        } else {
-            self.recent_bytes += size(value.as_deref());
-            self.recent.insert(key, value)
-        };
-        self.recent_bytes -= old.map_or(0, |old| size(old.as_deref()));
+        match self.recent.entry(key) {
+            Entry::Occupied(mut entry) => {
+                self.recent_bytes -= size(entry.get().value.as_deref());
+                if value.is_some() || entry.get().may_be_saved {
+                    self.recent_bytes += size(value.as_deref());
+                    entry.get_mut().value = value;
+                } else {
+                    entry.remove();
+                }
+            }
+            Entry::Vacant(free) => {
+                let may_be_saved = self.checkpoint.is_some() && !is_new;
+                if value.is_some() || may_be_saved {
+                    self.recent_bytes += size(value.as_deref());
+                    free.insert(Recent {
+                        value,
+                        may_be_saved,
+                    });
+                }
+            }
+        }
     }
 
     /// The memory that [`Store::write_checkpoint`] would free.
@@ -265,7 +307,9 @@ impl Store {
             && self.sought.is_none()
             && (!self.recent.is_empty() || checkpoint.needs_renewal())
         {
-            let mut changes = Vec::from_iter(std::mem::take(&mut self.recent));
+            let recent = std::mem::take(&mut self.recent).into_iter();
+            let changes = recent.map(|(key, recent)| (key.into(), recent.value.map(Box::from)));
+            let mut changes: Vec<Change> = changes.collect();
             self.recent_bytes = 0;
             changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
             checkpoint.write(changes, self.offset, self.last)?;

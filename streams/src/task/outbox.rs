@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use highwater_proto::batch::{BatchBuilder, Header, NewRecord};
 
-use crate::state::Change;
+use crate::state::Update;
 use crate::topology::Plan;
 use crate::{BoxError, Time};
 
@@ -147,15 +147,25 @@ pub(crate) struct StateLog {
     pub(super) writer: TopicWriter,
     pub(super) partition: u32,
     pub(super) time: Time,
-    pub(super) changes: Vec<Change>,
+    pub(super) changes: Vec<Update>,
 }
 
 impl StateLog {
     pub(crate) fn write(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BoxError> {
+        self.write_entry(key, value, false)
+    }
+
+    /// For `is_new` see [`Update::new`].
+    pub(crate) fn write_entry(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        is_new: bool,
+    ) -> Result<(), BoxError> {
         if key.len() > MAX_STORED_KEY_BYTES {
             return Err(format!("its key has more than {MAX_STORED_KEY_BYTES} bytes").into());
         }
-        self.changes.push((key.into(), value.map(Box::from)));
+        self.changes.push(Update::new(key, value, is_new));
         self.writer
             .write(self.partition, self.time, Some(key), value, &[])
     }

@@ -10,7 +10,7 @@ use super::timing::Timing;
 use super::{Announce, Batch, Counts, Input, Occasion, Progress, StateLog, Task, TopicWriter};
 use crate::Time;
 use crate::error::{Error, Result};
-use crate::state::{Change, Store};
+use crate::state::{Store, Update};
 use crate::time::{Now, Published};
 
 /// What a task adds to a transaction.
@@ -18,7 +18,7 @@ pub(crate) struct Commit {
     pub(crate) output: Vec<Batch>,
     pub(crate) state: Vec<Batch>,
     /// The records of `state`, for the store once they are committed.
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<Update>,
     pub(crate) progress: Vec<(Arc<str>, Progress)>,
     /// The bounds at each output, for the apps that read it.
     pub(crate) watermarks: BTreeMap<Arc<str>, Published>,
@@ -101,7 +101,7 @@ impl Task {
         }))
     }
 
-    fn flush_state(&mut self, now: Now) -> Result<(Vec<Batch>, Vec<Change>)> {
+    fn flush_state(&mut self, now: Now) -> Result<(Vec<Batch>, Vec<Update>)> {
         let Some(topic) = self.effects.plan.state_topic(self.id.stage) else {
             return Ok(Default::default());
         };

@@ -10,7 +10,7 @@ use highwater_proto::batch::{Compression, Record, Records, set_position};
 use crate::Time;
 use crate::error::Result;
 use crate::host::Host;
-use crate::state::Store;
+use crate::state::{Store, Update};
 use crate::task::{
     Announce, Batch, CHUNK_RECORDS, Commit, End, MAX_BATCH_BYTES, Opening, Progress, Task, TaskId,
     Worked,
@@ -280,7 +280,7 @@ impl Simulation {
 
     pub(super) fn store(&mut self, key: &[u8], value: &[u8]) {
         for simulated in &mut self.tasks {
-            simulated.store.apply((key.into(), Some(value.into())));
+            simulated.store.apply(Update::new(key, Some(value), false));
         }
     }
 

@@ -5,6 +5,7 @@ use tokio_util::sync::CancellationToken;
 use super::opening::{MAX_KEYSPACES_AT_OPEN, drop_surplus};
 use super::*;
 use crate::runtime::stores::Stores;
+use crate::state::Update;
 
 #[test]
 fn a_stuck_write_is_abandoned_and_cannot_reach_the_new_database() {
@@ -310,6 +311,26 @@ fn a_changed_bit_in_a_manifest_is_damage_and_brings_no_old_value_back() {
         matches!(read, Err(Error::Store { is_damaged, .. }) if is_damaged),
         "{read:?}"
     );
+}
+
+#[test]
+fn a_delete_is_kept_only_if_the_checkpoint_may_have_the_entry() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let (saved, ..) = disk.checkpoint("task").unwrap();
+    let mut store = Store::new(Some(Box::new(saved)), 0);
+    let create_and_delete = |store: &mut Store| {
+        store.apply(Update::new(b"k", Some(&[1]), true));
+        store.apply(Update::new(b"k", None, false));
+    };
+    create_and_delete(&mut store);
+    assert_eq!(store.unsaved_bytes(), 0);
+
+    store.apply(Update::new(b"k", Some(&[2]), false));
+    store.write_checkpoint().unwrap();
+    store.apply(Update::new(b"k", None, false));
+    create_and_delete(&mut store);
+    assert_eq!(store.get(b"k").unwrap(), None);
 }
 
 #[test]

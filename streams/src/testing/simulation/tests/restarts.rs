@@ -247,7 +247,7 @@ fn a_restart_leaves_open_sessions_and_the_windows_behind_them_alone() {
             !commit
                 .changes
                 .iter()
-                .any(|it| it.0.starts_with(b"sessions"))
+                .any(|it| it.key.starts_with(b"sessions"))
         );
         Ok(())
     });

@@ -16,7 +16,7 @@ use super::program::SPAN;
 use crate::error::Result;
 use crate::host::Host;
 use crate::runtime::Disk;
-use crate::state::{Landmark, Store};
+use crate::state::{Landmark, Store, Update};
 use crate::task::{Announce, Commit, End, Progress, TaskId, TopicWriter, Worked, read_records};
 use crate::testing::simulation::{SimulatedTask, Simulation, Topics};
 use crate::time::{Now, Position};
@@ -201,7 +201,7 @@ impl Disturber {
             it.store = self.restore(plan, it.id, topics)?;
         }
         if self.loses_holds && self.chance.random_ratio(1, 4) {
-            it.store.apply((HOLDS_KEY.into(), None));
+            it.store.apply(Update::new(HOLDS_KEY, None, false));
         }
         it.is_finished = false;
         it.reopen(plan, now)
