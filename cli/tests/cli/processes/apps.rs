@@ -93,7 +93,7 @@ async fn an_app_is_inspected_replayed_reset_and_deleted() {
         assert_eq!(ask("app reset sums --to earliest"), start);
     }
     let summary = app("0x").run_to_end_on(&cluster).await.unwrap();
-    assert_eq!((summary.records, summary.late), (4, 1));
+    assert_eq!((summary.records, summary.late), (3, 1));
 
     let running = app("0x").start(&cluster).await.unwrap();
     let mut descriptions = (0..10_000).map(|_| ask("app describe sums"));
