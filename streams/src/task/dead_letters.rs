@@ -4,6 +4,7 @@
 //! `flat_map`, and a destination that has taken one of them must not get the record again.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use highwater_proto::batch::Header;
 use highwater_streams_plan::{headers, topics};
@@ -169,7 +170,7 @@ impl Effects {
         chunk: &Chunk,
         inputs: &[Input],
     ) -> BTreeMap<Try, Outcome> {
-        let plan = std::sync::Arc::clone(&self.plan);
+        let plan = Arc::clone(&self.plan);
         let stage = &plan.stages[self.stage];
         let mut outcomes = BTreeMap::<Try, Outcome>::new();
         for failure in failures {

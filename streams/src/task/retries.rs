@@ -268,3 +268,20 @@ impl Pass<'_> {
         arrival.is_some_and(|arrival| retry_header(&arrival.record).is_some())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use highwater_streams_plan::retry::Destination;
+
+    use super::*;
+
+    #[test]
+    fn retries_and_destinations_keep_their_stored_forms() {
+        let json = r#"{"letter":7,"offset":3,"missed":["topic out"],"checked":{"in":[4,0]}}"#;
+        let retry: Retry = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&retry).unwrap(), json);
+        let json = r#"{"row_inputs":["in"],"is_timed":true,"refusal":"timed_result"}"#;
+        let destination: Destination = serde_json::from_str(json).unwrap();
+        assert_eq!(serde_json::to_string(&destination).unwrap(), json);
+    }
+}

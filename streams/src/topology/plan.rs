@@ -404,7 +404,7 @@ impl Stage {
             .filter_map(|step| Some((step.node.reading()?, step.partitions)))
     }
 
-    /// The topics that one task reads, with the retry topics last. Merged topics may differ in size.
+    /// The topics that one task reads, with the retry topics last. They may differ in size.
     pub(crate) fn topics_of(&self, partition: u32) -> impl Iterator<Item = &Arc<str>> {
         let present = self
             .inputs()
