@@ -41,6 +41,8 @@ finding_reasons! {
     QueueUnattended "QUEUE_UNATTENDED"
     QueueLostJobs "QUEUE_LOST_JOBS"
     QueueInvalidDueTime "QUEUE_INVALID_DUE_TIME"
+    AppDeadLetters "APP_DEAD_LETTERS"
+    AppLateEvents "APP_LATE_EVENTS"
     TooManyProducers "TOO_MANY_PRODUCERS"
     OffsetsEvicted "OFFSETS_EVICTED"
     UnderReplicated "UNDER_REPLICATED"

@@ -107,7 +107,8 @@ impl Cluster {
         let patience = Duration::from_millis(self.config.cluster.stall_timeout_ms.into());
         findings.extend(disk_stalled(self.shards.sync_age(), patience));
         let redundancy = self.partitions.redundancy();
-        findings.extend(partition_findings(&self.partitions, &redundancy));
+        let now = self.peers.clock().unchecked();
+        findings.extend(partition_findings(&self.partitions, &redundancy, now.0));
         findings.extend(self.seeds_gone());
         if self.partitions.controller() == Some(self.partitions.me()) {
             findings.extend(crash_loop(&self.controller.absence()));

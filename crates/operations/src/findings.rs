@@ -10,10 +10,15 @@ use highwater_proto::FindingReason;
 use highwater_proto::description::Finding;
 use highwater_proto::election::PATIENCE;
 
+use crate::app_findings::app_findings;
 use crate::queues::queue_findings;
 
 /// The health findings about partitions, other than those about their logs.
-pub fn partition_findings(partitions: &Partitions, redundancy: &Redundancy) -> Vec<HealthFinding> {
+pub fn partition_findings(
+    partitions: &Partitions,
+    redundancy: &Redundancy,
+    now_ms: i64,
+) -> Vec<HealthFinding> {
     let found = &redundancy.under_replicated;
     let leads_controller = partitions.controller() == Some(partitions.me());
     let findings = [
@@ -27,7 +32,10 @@ pub fn partition_findings(partitions: &Partitions, redundancy: &Redundancy) -> V
         upgrade_unfinished(partitions).filter(|_| leads_controller),
     ];
     let findings = findings.into_iter().flatten();
-    findings.chain(queue_findings(partitions)).collect()
+    findings
+        .chain(queue_findings(partitions))
+        .chain(app_findings(partitions, now_ms))
+        .collect()
 }
 
 /// The finding that the running sync of the journal has reached the age of `limit`, if it has.

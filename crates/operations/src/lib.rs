@@ -11,6 +11,7 @@
 
 mod access_control;
 mod admission;
+mod app_findings;
 mod backups;
 mod batch_intake;
 mod cluster;

@@ -11,6 +11,7 @@ mod delivery;
 mod determinism;
 mod disk;
 mod failures;
+mod findings;
 mod generated;
 mod halts;
 mod inputs;

@@ -1,12 +1,12 @@
 //! Readiness, findings, and failed or damaged logs.
 
-use highwater_cluster::{Partitions, Redundancy};
-use highwater_net::health::{Health, HealthState};
+use highwater_cluster::Redundancy;
+use highwater_net::health::HealthState;
 use highwater_net::metrics::Catalog;
 use highwater_operations::partition_findings;
 use prometheus::{IntGauge, IntGaugeVec};
 
-use super::level;
+use super::{Sources, level};
 
 #[derive(Debug)]
 pub(super) struct HealthLevels {
@@ -51,9 +51,11 @@ impl HealthLevels {
         self.ready.set(i64::from(ready));
     }
 
-    pub(super) fn read(&self, health: &Health, partitions: &Partitions, redundancy: &Redundancy) {
+    pub(super) fn read(&self, sources: &Sources, redundancy: &Redundancy) {
+        let health = &sources.health;
+        let now = sources.peers.clock().unchecked();
         let mut findings = health.findings();
-        findings.extend(partition_findings(partitions, redundancy));
+        findings.extend(partition_findings(&sources.partitions, redundancy, now.0));
         for (label, state) in [
             ("warning", HealthState::Warning),
             ("critical", HealthState::Critical),

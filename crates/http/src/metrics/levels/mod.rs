@@ -93,8 +93,7 @@ impl Levels {
     pub(super) fn read(&self, sources: &Sources) {
         let hosted = sources.partitions.hosted.load();
         let redundancy = sources.partitions.redundancy();
-        self.health
-            .read(&sources.health, &sources.partitions, &redundancy);
+        self.health.read(sources, &redundancy);
         self.disk.read(sources, &hosted);
         self.cluster.read(&sources.partitions, &redundancy);
         self.groups.read(&hosted);
