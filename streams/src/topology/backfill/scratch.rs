@@ -203,9 +203,12 @@ fn results_of(node: usize) -> Port {
 
 /// Stands for each input that gets no old records, such as the events of a new lookup. What the
 /// operator has of its other input from `unread` on stays held, since those events may precede it.
+///
+/// It has no watermark, because the times of those events can be far behind their positions. A
+/// versioned lookup would otherwise drop versions that they need.
 fn silent_input(unread: Position) -> PlannedStep {
     let bounds = Mark {
-        watermark: Time::from_millis(unread.time_ms),
+        watermark: Time::MIN,
         frontier: unread,
     };
     let inputs: Vec<Edge> = Vec::new();

@@ -190,17 +190,31 @@ async fn read(cluster: &Cluster, app: App, records: u64) {
 }
 
 #[tokio::test]
-async fn a_versioned_lookup_keeps_its_events_and_the_versions_for_them_while_it_gets_its_rows() {
-    let cluster = cluster_with_later_row().await;
-    for (row, time) in [("first", "09:00"), ("second", "16:00"), ("third", "17:00")] {
-        cluster.send_to("rows", "b", row, at(time)).await;
+async fn a_backfill_keeps_the_versions_that_the_next_events_of_a_lookup_need() {
+    for has_backlog in [true, false] {
+        let cluster = Cluster::new(1).await;
+        cluster.create("rows", 1).await;
+        cluster.send_to("rows", "b", "first", at("09:00")).await;
+        // Enough for several chunks, because old versions are dropped by an earlier watermark.
+        for number in 0..100 {
+            let time = at("11:00") + minutes(number);
+            cluster.send_to("rows", "b", "later", time).await;
+        }
+        cluster.send(&["b"]).await;
+        read(&cluster, versioned_lookups(&["back"]), 102).await;
+        cluster.send(&["c"]).await;
+        read(&cluster, versioned_lookups(&[]), 1).await;
+        if !has_backlog {
+            let mut instance = cluster.start(versioned_lookups(&["back", "new"])).await;
+            until(&mut instance, |status| !status.tasks.is_empty()).await;
+            instance.stop().await.unwrap();
+        }
+        cluster.send(&["b"]).await;
+        cluster.run(versioned_lookups(&["back", "new"])).await;
+        // A lookup that comes back begins anew, without the event that waited in it.
+        for output in ["back", "new"] {
+            assert_eq!(cluster.records(output).await.len(), 1);
+            assert_eq!(cluster.shown(output).await, "b=first");
+        }
     }
-    cluster.send(&["b"]).await;
-    read(&cluster, versioned_lookups(&["back"]), 5).await;
-    cluster.send(&["c"]).await;
-    read(&cluster, versioned_lookups(&[]), 1).await;
-    cluster.send(&["b"]).await;
-    cluster.run(versioned_lookups(&["back", "new"])).await;
-    assert_eq!(cluster.records("back").await.len(), 2);
-    assert_eq!(cluster.shown("new").await, "b=first");
 }
