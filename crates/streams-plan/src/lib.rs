@@ -208,6 +208,10 @@ pub struct Plan {
     /// `None` after a rollback to that program.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_operators: Option<BTreeSet<String>>,
+    /// That program has started while no instance ran, and was refused only because events were on
+    /// their way. So it may take the app over from running instances, which process those events.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allows_rollback: bool,
     /// By input, what a retried record would do. Empty if the library reads no retry topics.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub destinations: BTreeMap<String, retry::Destinations>,

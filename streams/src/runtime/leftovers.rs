@@ -46,7 +46,7 @@ pub(super) async fn check(
 /// An instance of the earlier program that restarts during an upgrade must not take the tasks back,
 /// because the operators that only one of the programs has would miss events.
 async fn check_rollback(instance: &Instance, old: &stored::Plan, new: &stored::Plan) -> Result<()> {
-    if !old.is_rolled_back_by(new) || members(instance).await?.is_empty() {
+    if !old.is_rolled_back_by(new) || old.allows_rollback || members(instance).await?.is_empty() {
         return Ok(());
     }
     let current = old.used_operators();
@@ -54,8 +54,8 @@ async fn check_rollback(instance: &Instance, old: &stored::Plan, new: &stored::P
     let changed: Vec<_> = current.symmetric_difference(&earlier).cloned().collect();
     Err(Error::Invalid(format!(
         "an upgrade has replaced this program by one with other stateful operators ({}), which \
-         would miss events while this one runs. Start the later program instead. To roll back, stop all \
-         instances first",
+         would miss events while this one runs. Start the later program instead. To roll back, \
+         stop all instances first",
         changed.join(", ")
     )))
 }

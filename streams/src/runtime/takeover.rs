@@ -103,7 +103,10 @@ impl Takeover<'_> {
         match in_flight::refusal(instance, &draft, &survey).await? {
             None => {}
             Some(_) if is_drained => return self.drain_again().await,
-            Some(refusal) => return Err(refusal),
+            Some(refusal) => {
+                self.allow_rollback(&draft, &mut survey.reading).await?;
+                return Err(refusal);
+            }
         }
         backfill::delete_unfinished_topics(instance, &draft, &mut survey).await?;
         draft.create_topics(instance, &survey).await?;
@@ -139,6 +142,17 @@ impl Takeover<'_> {
                 return Ok(true);
             }
         }
+    }
+
+    /// The refusal advises to start this program beside the stored one. For a rollback that would
+    /// be refused too, as the restart of an instance that an upgrade has replaced.
+    async fn allow_rollback(&self, draft: &Draft, reading: &mut Reading) -> Result<()> {
+        if reading.plan.is_rolled_back_by(&draft.stored) {
+            let mut plan = reading.plan.clone();
+            plan.allows_rollback = true;
+            reading.replace(&plan, Some(self.lease.request())).await?;
+        }
+        Ok(())
     }
 
     /// Lets the instances that have just left return, so that the next attempt finds them.

@@ -38,6 +38,7 @@ impl Plan {
             before_reset: old.before_reset.clone(),
             repartitioned: old.repartitioned.clone(),
             previous_operators: None,
+            allows_rollback: false,
             destinations: old.destinations.clone(),
         };
         new.state
@@ -77,6 +78,7 @@ impl Plan {
             stage.format = before.map_or(newest.unwrap_or(0) + 1, |before| before.format);
         }
         new.previous_operators = previous_operators(old, &new);
+        new.allows_rollback = old.allows_rollback && old.used_operators() == new.used_operators();
         Ok(new)
     }
 

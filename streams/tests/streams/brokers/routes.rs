@@ -43,6 +43,44 @@ async fn a_step_neither_misses_nor_repeats_the_events_on_their_way_to_another() 
 }
 
 #[tokio::test]
+async fn a_rollback_that_is_refused_for_unprocessed_events_can_follow_the_advice() {
+    let program = |is_new: bool, works: bool| {
+        let app = app().unreadable(OnUnreadable::Stop);
+        let events = app.stream(&text("in"));
+        events.count().to(&Topic::json("out"));
+        if is_new {
+            let firsts = events.key_by(String::clone).deduplicate(minutes(1));
+            let checked = firsts.try_map(move |it| works.then_some(it).ok_or("a crash"));
+            checked.to(&Topic::text("firsts"));
+        }
+        app
+    };
+    let cluster = Cluster::new(1).await;
+    cluster.run(program(false, true)).await;
+    cluster.send(&["a"]).await;
+    cluster
+        .assert_refused(program(true, false), "a crash")
+        .await;
+    let advice = "Start the program that ran last and then this one beside it";
+    cluster.assert_refused(program(false, true), advice).await;
+
+    let mut new = cluster.start(program(true, true)).await;
+    until(&mut new, |status| !status.tasks.is_empty()).await;
+    let mut old = cluster.start(program(false, true)).await;
+    until(&mut old, |status| !status.tasks.is_empty()).await;
+    new.stop().await.unwrap();
+    assert_eq!(cluster.records("firsts").await.len(), 1);
+    cluster.send(&["a"]).await;
+    cluster.await_output("a=2").await;
+
+    // The upgrade may roll out again, and is guarded again.
+    let mut new = cluster.start(program(true, true)).await;
+    until(&mut new, |status| !status.tasks.is_empty()).await;
+    let reason = "an upgrade has replaced this program";
+    cluster.assert_refused(program(false, true), reason).await;
+}
+
+#[tokio::test]
 async fn a_start_waits_until_a_moved_topic_knows_the_outcome_of_its_last_transaction() {
     let cluster = Cluster::new(1).await;
     cluster.send(&["a"]).await;
