@@ -70,7 +70,7 @@ impl Lease {
 }
 
 async fn beat(instance: Arc<Instance>, writer: PlanWriter, id: String) {
-    for number in 0.. {
+    for number in 0..=u64::MAX {
         tokio::time::sleep(instance.settings.session_timeout / HEARTBEATS_PER_TIMEOUT).await;
         let heartbeat = Heartbeat {
             id: id.clone(),

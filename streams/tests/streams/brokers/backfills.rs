@@ -442,7 +442,7 @@ fn concatenation(has_fold: bool) -> App {
     events.to(&Topic::text("copy"));
     if has_fold {
         let all = events.key_by(|_| "all".to_owned());
-        let joined = all.fold(String::new(), |joined, value| joined.push_str(&value));
+        let joined = all.fold(String::new(), |joined, value| joined.push_str(value));
         joined.from_history().to(&Topic::text("out"));
     }
     app

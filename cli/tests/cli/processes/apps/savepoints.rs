@@ -288,7 +288,7 @@ async fn a_step_that_returns_after_a_restore_does_not_read_its_input_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_number_of_tasks_stays_while_a_new_step_needs_old_rows() {
+async fn the_number_of_tasks_can_change_after_a_failed_backfill_unless_release_0_1_has_begun_it() {
     let scene = Scene::new().await;
     let (address, file) = (scene.broker.address(), scene.file("saved"));
     let counting = |has_bad_step: bool| {
@@ -302,6 +302,21 @@ async fn the_number_of_tasks_stays_while_a_new_step_needs_old_rows() {
     };
     counting(false).await.unwrap();
     counting(true).await.unwrap_err();
+    let earlier = scene.file("earlier");
+    run(address, &["app", "savepoint", "sums", &earlier]);
+    run(
+        address,
+        &["app", "restore", "sums", &earlier, "--tasks", "2"],
+    );
+
+    let text = std::fs::read_to_string(&earlier).unwrap();
+    let mut head: Value = serde_json::from_str(text.lines().next().unwrap()).unwrap();
+    run(address, &["app", "restore", "sums", &earlier]);
+    head["plan"]["fills"] = serde_json::json!([{"epoch": 2, "steps": [], "added": []}]);
+    let plan = head["plan"].to_string();
+    let producer = scene.client.producer().override_owner().build().unwrap();
+    let record = Record::to("sums-plan").key("plan").value(&plan);
+    producer.send(record).await.unwrap().await.unwrap();
     run(address, &["app", "savepoint", "sums", &file]);
     let refusal = scene.refusal(&["app", "restore", "sums", &file, "--tasks", "3"]);
     assert!(refusal.contains("had yet to get old records"), "{refusal}");

@@ -53,7 +53,8 @@ impl Rows {
 
     /// Notes in a row how far its key was checked, or says why the row must not be replayed.
     pub(super) fn check(&self, letter: &mut Letter<'_>) -> Result<(), Skip> {
-        let (origin, record) = (&letter.origin, &letter.record);
+        let origin = &letter.origin;
+        let record = &letter.record;
         if letter.effect.row_inputs.is_empty() {
             return Ok(());
         }

@@ -3,7 +3,6 @@ use highwater_client::{Client, GroupMember, NewTopic, Record};
 use highwater_kit::in_time;
 
 use super::*;
-use crate::runtime::deployment::Deployment;
 use crate::runtime::{Backend, Instance, Settings, Until, session};
 use crate::{App, Topic};
 

@@ -1,6 +1,6 @@
 //! The life of an app, drawn from a seed: releases that change its steps, bad ones that end
-//! halfway, takeovers under traffic in which an instance is killed, inputs that grow, resets, and savepoints with other
-//! numbers of tasks.
+//! halfway, takeovers under traffic in which an instance is killed, inputs that grow, resets, and
+//! savepoints with other numbers of tasks.
 //!
 //! After each round, every step must have written what the [`oracle`] says. A new program may be
 //! refused, but the one that ran last must then be able to go on. `HIGHWATER_STREAMS_UPGRADES` sets
