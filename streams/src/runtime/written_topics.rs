@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 use crate::task::Limits;
 use crate::topology::Plan;
 
-/// How long a state log keeps deletes. An older checkpoint could miss one.
+/// How long a changelog keeps deletes. An older checkpoint could miss one.
 pub(super) const DELETE_RETENTION: Duration = Duration::from_hours(24);
 /// Only closed segments are compacted or deleted.
 const SEGMENT_BYTES: u64 = 64 << 20;
@@ -81,9 +81,12 @@ pub(super) async fn create_topics(
     for (name, partitions, owned) in written_topics(plan, stored) {
         let is_owned = owned.is_some();
         if !existing.contains_key(&name) {
-            let topic = owned.unwrap_or_else(|| match plan.is_compacted(&name) {
-                true => NewTopic::new(&name).config("cleanup.policy", "compact"),
-                false => NewTopic::new(&name),
+            let topic = owned.unwrap_or_else(|| {
+                if plan.is_compacted(&name) {
+                    NewTopic::new(&name).config("cleanup.policy", "compact")
+                } else {
+                    NewTopic::new(&name)
+                }
             });
             admin.ensure_topic(topic.partitions(partitions)).await?;
         }
@@ -122,8 +125,8 @@ pub(super) async fn create_topics(
     Ok(created)
 }
 
-/// Gives a state log a partition for each task, and returns how many it has. A step keeps its own
-/// number of partitions, so no key moves when its stage merges a wider topic, or no longer does.
+/// Gives a changelog a partition for each task, and returns how many it has. An operator keeps its
+/// own number of partitions, so no key moves when its stage gains or loses a wider input.
 async fn widen_log(admin: &Admin, log: &TopicDescription, tasks: u32) -> Result<u32> {
     if size(log) >= tasks {
         return Ok(size(log));

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use highwater_streams_plan as stored;
 
 pub(crate) use self::scratch::{Copying, Transfer};
+use super::destinations::is_table_of_lookup;
 use super::{Node, Plan, PlannedStep, Rows, Waits};
 use crate::error::{Error, Result};
 
@@ -205,7 +206,7 @@ impl<'a> Search<'a> {
         for (input, source) in self.sources(id).into_iter().enumerate() {
             let need = match node.rows {
                 Rows::Derives | Rows::Delays => Need::Rows,
-                _ if node.is_lookup() && input == 1 => Need::Rows,
+                _ if is_table_of_lookup(node, input) => Need::Rows,
                 _ if takes_only_rows(node) => continue,
                 _ => Need::Events,
             };
@@ -279,8 +280,7 @@ impl<'a> Search<'a> {
                         continue;
                     }
                     part.operators.insert(id);
-                    let is_table_of_lookup = node.is_lookup() && input == 1;
-                    if part.edges.insert((id, input)) && !is_table_of_lookup {
+                    if part.edges.insert((id, input)) && !is_table_of_lookup(node, input) {
                         pending.push(id);
                     }
                 }
