@@ -143,8 +143,9 @@ def test_a_broker_without_a_kafka_listener_is_named_and_gets_nothing(tmp_path: P
         client.create_topic(8)
         cluster.configure(4, {"server.kafka.address": ""})
         cluster.start(4)
-        wait_for("the finding alone", lambda: reasons(cluster) == {"KAFKA_LISTENER_MISSING"})
+        # The other brokers do not count the new one as up yet, so the command has to wait for it.
         assert cluster.cli_json("cluster balance --dry-run") == []
+        wait_for("the finding alone", lambda: reasons(cluster) == {"KAFKA_LISTENER_MISSING"})
 
 
 def test_what_was_made_without_a_rack_is_found_and_spread(tmp_path: Path, group: str) -> None:

@@ -17,7 +17,7 @@ impl Placement {
     pub async fn balance(&self, caller: &Caller, dry_run: bool) -> Result<Balancing, ApiError> {
         self.confirm(caller).await?;
         let image = self.controller.image_to_change().await?;
-        let absence = self.controller.absence();
+        let absence = self.controller.absence_after_arrivals().await;
         let refusal = |it: Obstacle| ApiError::new(Reason::PolicyViolation, it.to_string());
         let obstacle = image.obstacle_to_balancing(&absence);
         if let Some(obstacle) = obstacle.filter(|_| absence.dead.is_empty()) {

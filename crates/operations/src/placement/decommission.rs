@@ -51,7 +51,7 @@ impl Placement {
     ) -> Result<Option<Vec<highwater_controller::PlannedMove>>, ApiError> {
         self.controller.catch_up().await;
         let image = self.partitions.cluster.image();
-        let absence = self.controller.absence();
+        let absence = self.controller.absence_after_arrivals().await;
         let percent = self.controller.config().cluster.balance_disk_percent;
         let disks = self.disks.survey(&image, &absence, percent).await.ok();
         let planned = disks.map(|disks| image.plan_decommission(broker, &absence, &disks));

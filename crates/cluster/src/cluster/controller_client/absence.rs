@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_config::Balancing;
 use highwater_controller::{AWAY_AFTER, Absence, Broker, BrokerState, Command, Registration};
-use highwater_proto::{ApiError, BrokerId, CollectTree as _};
+use highwater_proto::{ApiError, BrokerId, CollectTree as _, boxed};
 use tracing::{debug, info};
 
 use super::ControllerClient;
@@ -14,6 +14,9 @@ use crate::peer::describe;
 
 /// How long a broker that is back may take to say which process it is.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// How long a broker that has just started may take to count as up. That takes a connection and
+/// heartbeats in both directions.
+const ARRIVAL_LIMIT: Duration = Duration::from_secs(3);
 
 impl ControllerClient {
     /// Whether the cluster moves replicas unasked, by this broker's configuration.
@@ -42,6 +45,26 @@ impl ControllerClient {
             .filter(is_dead)
             .collect_tree();
         Absence { down, dead }
+    }
+
+    /// Like [`absence`](Self::absence), but first waits briefly for brokers that have just started.
+    /// A broker is ready a few heartbeats before its peers count it as up, and an operator's
+    /// command that follows the start at once must not take it for down.
+    #[boxed]
+    pub async fn absence_after_arrivals(&self) -> Absence {
+        let mut liveness = self.peers.liveness();
+        let is_arriving = |id: &BrokerId| self.peers.outage(*id) < ARRIVAL_LIMIT;
+        let arrivals = async {
+            while self.brokers_down().iter().any(is_arriving) {
+                if liveness.changed().await.is_err() {
+                    break;
+                }
+            }
+        };
+        if tokio::time::timeout(ARRIVAL_LIMIT, arrivals).await.is_err() {
+            debug!("a broker that was heard recently is still down");
+        }
+        self.absence()
     }
 
     /// Makes the replaceable brokers that are up active again, if this broker leads the controller.
