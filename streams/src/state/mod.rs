@@ -12,7 +12,6 @@ mod outline;
 pub(crate) mod parts;
 mod round_trip;
 mod shape;
-mod small_bytes;
 mod store;
 
 pub(crate) use self::cache::{Cache, Persist};

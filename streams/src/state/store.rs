@@ -8,15 +8,18 @@ use std::time::Duration;
 use bytes::Bytes;
 use highwater_proto::batch::Record;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::HashMap;
-use super::small_bytes::SmallBytes;
 use crate::BoxError;
 use crate::error::{Error, Result};
 use crate::task::read_records;
 
 /// The memory that an entry takes in addition to its key and value.
 const ENTRY_OVERHEAD_BYTES: usize = 100;
+
+/// Most keys and values of state are short, and need no allocation.
+type SmallBytes = SmallVec<[u8; 32]>;
 
 /// A key, and its value or `None` to delete it.
 pub(crate) type Change = (Box<[u8]>, Option<Box<[u8]>>);
@@ -33,8 +36,8 @@ impl Update {
     #[inline]
     pub(crate) fn new(key: &[u8], value: Option<&[u8]>, is_new: bool) -> Self {
         Self {
-            key: key.into(),
-            value: value.map(SmallBytes::from),
+            key: SmallBytes::from_slice(key),
+            value: value.map(SmallBytes::from_slice),
             is_new,
         }
     }
@@ -308,7 +311,12 @@ impl Store {
             && (!self.recent.is_empty() || checkpoint.needs_renewal())
         {
             let recent = std::mem::take(&mut self.recent).into_iter();
-            let changes = recent.map(|(key, recent)| (key.into(), recent.value.map(Box::from)));
+            let changes = recent.map(|(key, recent)| {
+                (
+                    key.into_boxed_slice(),
+                    recent.value.map(SmallBytes::into_boxed_slice),
+                )
+            });
             let mut changes: Vec<Change> = changes.collect();
             self.recent_bytes = 0;
             changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));

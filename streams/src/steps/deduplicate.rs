@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use smallvec::{SmallVec, smallvec};
+
 use super::RESULTS;
-use super::few::Few;
 use crate::error::Result;
 use crate::state::{Cache, Persist, Store};
 use crate::task::{Event, HeldEvents, Pass, Setup, Sorter, Step};
@@ -27,7 +28,7 @@ pub(crate) fn node<K: Key, V: Value + Stored>(input: Edge, span: Duration) -> No
 
 struct Deduplicate<K, V> {
     sorter: Sorter<K, V>,
-    passed: Cache<K, Few<Passed>, ()>,
+    passed: Cache<K, SmallVec<[Passed; 1]>, ()>,
     expiry: Expiry<K>,
     /// Plans of version 1 kept the time of each key's newest event, and those of the others.
     old_newest: Cache<K, Time, ()>,
@@ -73,8 +74,7 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
                 .replace(store, key, None)?
                 .unwrap_or_default();
             let all = others.into_iter().chain([newest]).map(|time| (time, time));
-            self.passed
-                .replace(store, key, Some((Vec::from_iter(all).into(), ())))?;
+            self.passed.replace(store, key, Some((all.collect(), ())))?;
         }
         let entry = self.passed.get(store, key)?;
         Ok(entry.map_or(&[], |(passed, ())| passed.as_slice()))
@@ -98,10 +98,11 @@ impl<K: Key, V: Stored> Deduplicate<K, V> {
         let new = (event.time, from);
         self.passed.update(pass.store, &event.key, |entry| {
             if let Some((passed, ())) = entry {
-                passed.retain_and_push(is_remembered, new);
+                passed.retain(|it| is_remembered(it));
+                passed.push(new);
             } else {
                 self.expiry.watch(event.key.clone(), from);
-                *entry = Some((Few::One(new), ()));
+                *entry = Some((smallvec![new], ()));
             }
         })?;
         Ok(true)

@@ -5,7 +5,6 @@
 pub(crate) mod calls;
 pub(crate) mod deduplicate;
 pub(crate) mod expiry;
-mod few;
 pub(crate) mod fold;
 pub(crate) mod foreign_key;
 mod held;

@@ -3,6 +3,7 @@
 //! A session's timer is not moved when the session grows. It fires too early and is set again.
 
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use super::{OpenWindows, Results, Windows};
 use crate::error::Result;
@@ -20,11 +21,14 @@ struct Span {
     needs_preview: bool,
 }
 
+/// Most keys have one open session, which then needs no allocation of its own.
+type Spans = SmallVec<[Span; 1]>;
+
 pub(super) struct Sessions<K, S> {
     gap_ms: i64,
     has_previews: bool,
     /// The sessions of a key, ascending and disjoint, and their states.
-    states: Cache<K, Vec<Span>, Vec<S>>,
+    states: Cache<K, Spans, Vec<S>>,
     timers: Timers<K>,
     /// Each is due by the end of its session, and void unless that needs a preview.
     to_preview: Timers<K>,
@@ -34,7 +38,7 @@ pub(super) struct Sessions<K, S> {
 
 impl<K: Key, S: Stored> Sessions<K, S> {
     pub(super) fn open(setup: &Setup<'_>, gap_ms: i64, windows: &Windows) -> Result<Self> {
-        let fits = |spans: &Vec<Span>, states: &Vec<S>| spans.len() == states.len();
+        let fits = |spans: &Spans, states: &Vec<S>| spans.len() == states.len();
         let mut open = Self {
             gap_ms,
             has_previews: windows.has_previews(),
