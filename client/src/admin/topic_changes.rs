@@ -47,6 +47,14 @@ impl NewTopic {
         self
     }
 
+    /// Sets several topic configs, each like [`config`](Self::config).
+    pub fn configs<'a>(mut self, configs: impl IntoIterator<Item = (&'a str, String)>) -> Self {
+        for (name, value) in configs {
+            self = self.config(name, value);
+        }
+        self
+    }
+
     /// Only checks whether the topic could be created.
     pub fn validate_only(mut self) -> Self {
         self.request.validate_only = true;

@@ -10,6 +10,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub mod configs;
 mod deletes;
 pub mod envelope;
 mod halt;
@@ -106,7 +107,8 @@ pub mod headers {
     /// For a dead record of a moved topic, the event's value as JSON if that has at most 64 KiB
     /// and fits beside the record.
     pub const JSON: &str = "highwater.app.json";
-    /// For a dead record of a moved topic, its [`Placement`](crate::retry::Placement) as JSON.
+    /// For a dead letter of a repartition topic, its [`Placement`](crate::retry::Placement) as
+    /// JSON.
     pub const PLACEMENT: &str = "highwater.app.way";
     /// On a dead letter, the [destinations](crate::retry) that have missed its record, as a JSON
     /// array. Older letters name none.
@@ -347,7 +349,7 @@ pub struct Input {
     pub partitions: u32,
     /// For a moved topic, the format of its values.
     pub moved_format: Option<u32>,
-    /// For a moved topic, where it stands among the stateless operators.
+    /// For a repartition topic, where it stands among the stateless operators.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placement: Option<retry::Placement>,
     /// The offsets that the program has chosen to begin at, by partition. See [`Input::start`].

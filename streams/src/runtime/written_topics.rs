@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use highwater_client::{Admin, NewTopic, TopicDescription};
-use highwater_streams_plan::{self as stored, topics};
+use highwater_streams_plan::{self as stored, configs, topics};
 
 use super::MAX_WRITE_BYTES;
 use super::deployment::Catalog;
@@ -22,18 +22,11 @@ const DEFAULT_BATCH_BYTES: usize = 1_000_000;
 const DEFAULT_AHEAD_MS: i64 = 3_600_000;
 
 pub(super) fn owned_topic(app: &str, name: &str) -> NewTopic {
-    NewTopic::new(name)
-        .config("owner", app)
-        .config("max.message.bytes", MAX_WRITE_BYTES)
-        .config("message.timestamp.after.max.ms", i64::MAX)
+    NewTopic::new(name).configs(configs::owned(app))
 }
 
-/// An owned topic whose records stay until the app deletes them.
 fn lasting_topic(app: &str, name: &str, segment_bytes: u64) -> NewTopic {
-    owned_topic(app, name)
-        .config("retention.ms", -1)
-        .config("retention.bytes", -1)
-        .config("segment.bytes", segment_bytes)
+    NewTopic::new(name).configs(configs::lasting(app, segment_bytes))
 }
 
 pub(super) fn compacted_topic(app: &str, name: &str, segment_bytes: u64) -> NewTopic {
@@ -164,9 +157,7 @@ fn limits(configs: &BTreeMap<String, String>) -> Limits {
     Limits {
         batch_bytes: batch_bytes.unwrap_or(MAX_WRITE_BYTES).min(MAX_WRITE_BYTES),
         ahead_ms: with_margin(ahead_ms.unwrap_or(i64::MAX)),
-        needs_key: configs
-            .get("cleanup.policy")
-            .is_some_and(|policy| policy.contains("compact")),
+        needs_key: configs::is_compacted(configs),
     }
 }
 

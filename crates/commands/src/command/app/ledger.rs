@@ -174,7 +174,7 @@ impl Ledger {
         })
     }
 
-    /// The number of resets and restores before a letter. Repartition topics begin anew with each.
+    /// The number of resets and restores before a letter. Repartition topics begin again with each.
     pub(super) fn generation(&self, letter: u64) -> usize {
         let earlier = self.rewinds.iter().filter(|it| it.dead_end <= letter);
         earlier.count()

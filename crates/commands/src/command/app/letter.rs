@@ -101,7 +101,7 @@ impl<'a> Letter<'a> {
 }
 
 /// What the letters of one try of a record have in common. A try can fail several times, as after a
-/// `flat_map`. The offset is not enough, because a topic that is created anew uses it again.
+/// `flat_map`. The offset is not enough, because a topic that is created again uses it again.
 pub(super) fn digest(record: &ConsumedRecord) -> u64 {
     let mut hasher = DefaultHasher::new();
     (record.timestamp_ms, &record.key, &record.value).hash(&mut hasher);

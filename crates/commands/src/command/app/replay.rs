@@ -10,7 +10,7 @@ use highwater_client::{
     ApiError, Client, ConsumedRecord, Error, NewTopic, Reason, TransactionalProducer,
 };
 use highwater_proto::CollectTree as _;
-use highwater_streams_plan::{MAX_WRITE_BYTES, PLAN_KEY, Plan, headers, topics};
+use highwater_streams_plan::{MAX_WRITE_BYTES, PLAN_KEY, Plan, configs, headers, topics};
 use highwater_terminal::counted;
 use serde::Serialize;
 
@@ -94,7 +94,7 @@ pub(super) async fn run(
     options: &Options,
     context: &CommandContext,
 ) -> Result<(), Failure> {
-    let what = format!("cannot replay the dead records of app \"{name}\"");
+    let what = format!("cannot replay the dead letters of app \"{name}\"");
     let client = context.connect(&what).await?;
     let app = StoredApp::get(context, &client, name, &what).await?;
     require_own_dead_topic(&client, &app, &what).await?;
@@ -104,7 +104,7 @@ pub(super) async fn run(
     if app.dead().is_some() {
         require_started(&app, &plan, &what)?;
         if options.consent.is_awaited(context) {
-            let deed = format!("give app {name} its dead records again");
+            let deed = format!("give app {name} its dead letters again");
             options.consent.ask_of_cluster(context, &what, &deed)?;
         }
         replayed = match Replay::begin(&client, &app, &plan, options).await {
@@ -340,9 +340,8 @@ impl<'a> Replay<'a> {
     /// The records of a compacted topic are rows, even if the app reads them as a stream.
     async fn is_compacted(&mut self, topic: &str) -> Result<bool, Error> {
         if !self.is_compacted.contains_key(topic) {
-            let configs = self.client.admin().topic_with_configs(topic).await?.configs;
-            let policy = configs.get("cleanup.policy");
-            let is_compacted = policy.is_some_and(|policy| policy.contains("compact"));
+            let described = self.client.admin().topic_with_configs(topic).await?;
+            let is_compacted = configs::is_compacted(&described.configs);
             self.is_compacted.insert(topic.to_owned(), is_compacted);
         }
         Ok(self.is_compacted[topic])
@@ -357,14 +356,8 @@ impl<'a> Replay<'a> {
             Some(size) if size == partitions => Ok(()),
             Some(_) => admin.add_partitions(name, partitions).await,
             None => {
-                let topic = NewTopic::new(name)
-                    .partitions(partitions)
-                    .config("owner", &self.app.name)
-                    .config("max.message.bytes", MAX_WRITE_BYTES)
-                    .config("message.timestamp.after.max.ms", i64::MAX)
-                    .config("retention.ms", -1)
-                    .config("retention.bytes", -1)
-                    .config("segment.bytes", RETRY_SEGMENT_BYTES);
+                let configs = configs::lasting(&self.app.name, RETRY_SEGMENT_BYTES);
+                let topic = NewTopic::new(name).partitions(partitions).configs(configs);
                 admin.ensure_topic(topic).await.map(drop)
             }
         }

@@ -148,7 +148,7 @@ pub(super) async fn warn_of_copies(admin: &Admin, app: &StoredApp, warnings: &mu
     let ledger = Ledger::read(admin, app).await;
     if ledger.is_ok_and(|ledger| ledger.has_copies()) {
         warnings.note(
-            "warning: a replay of release 0.1 may have appended copies of dead records to the \
+            "warning: a replay of release 0.1 may have appended copies of dead letters to the \
              inputs. Where the app reads both a record and its copy, it processes the record twice",
         );
     }

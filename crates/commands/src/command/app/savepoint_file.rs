@@ -31,9 +31,9 @@ pub(super) struct Head {
     pub(super) savepoint: u32,
     pub(super) app: String,
     pub(super) plan: Plan,
-    /// In a moved topic or a retry topic the offset is 0, because only unread records are saved.
+    /// In a repartition or retry topic the offset is 0, because only unread records are saved.
     pub(super) offsets: Vec<SavedOffset>,
-    /// The plan topic, the state logs, the moved topics and the retry topics.
+    /// The plan topic, the changelogs, the repartition topics and the retry topics.
     pub(super) topics: Vec<SavedTopic>,
     /// Without it, a restore counts for a replay as a reset to `offsets`.
     pub(super) dead: Option<Ledger>,
