@@ -94,6 +94,10 @@ pub(crate) struct Input {
     pub(super) is_aligned: bool,
     /// It goes before other inputs whatever the times.
     pub(super) goes_first: bool,
+    /// It goes first, and a key may be in other partitions too. See [`loaded_at`].
+    ///
+    /// [`loaded_at`]: crate::time::loaded_at
+    is_loaded_in_order: bool,
     /// It is the repartition topic of a table, and a later operator sorts its changes.
     has_sorted_changes: bool,
     /// The task's watermark depends on it.
@@ -165,6 +169,7 @@ impl Input {
                 || !neighbours.for_watermark.is_empty(),
             is_aligned: counts || needs.order,
             goes_first: planned.goes_first,
+            is_loaded_in_order: planned.goes_first && planned.node.scatters_keys,
             has_sorted_changes: reading.is_table && reading.moved_format.is_some() && needs.order,
             counts,
             source: (reading.source)(&Setup::new(planned, store)),

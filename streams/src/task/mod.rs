@@ -536,7 +536,7 @@ fn bounds_at(
         let outlet = &outlets[edge.from.node];
         frontier = frontier.min(outlet.mark.frontier);
         is_drained &= outlet.is_drained;
-        if !step.node.takes_only_rows(input) {
+        if !step.node.ignores_time_of(input) {
             // All events here are allowed the disorder of the most disorderly input.
             let own_disorder = steps[edge.from.node].result_disorder;
             let more_disorder = step.disorder.saturating_sub(own_disorder);

@@ -26,7 +26,7 @@ impl Branches {
         keeps_positions[source] = true;
         for (index, step) in steps.iter().enumerate() {
             for (input, edge) in step.node.inputs.iter().enumerate() {
-                if !step.node.retimes && !step.node.takes_only_rows(input) {
+                if !step.node.retimes && !step.node.ignores_time_of(input) {
                     keeps_positions[index] |= keeps_positions[edge.from.node];
                 }
             }

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::mark::{Mark, Senders, frontier_at};
 pub(crate) use self::newest::{Around, Neighbours, Newest, STRAGGLER_WAIT, Sightings};
-pub(crate) use self::order::{AT_ONCE, OrderKeys, order_at, straggler_at};
+pub(crate) use self::order::{AT_ONCE, OrderKeys, loaded_at, order_at, straggler_at};
 pub(crate) use self::partition::{
-    Known, Pace, PartitionTime, TimeSettings, TopicTime, Wait, Writers,
+    Known, Pace, PartitionTime, RECENT, TimeSettings, TopicTime, Wait, Writers,
 };
 pub(crate) use self::timers::{Expiry, Timers};
 pub(crate) use self::writers::{Published, WriterLog};

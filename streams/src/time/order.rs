@@ -12,6 +12,9 @@ use crate::topic::key_bytes;
 /// The position of events that wait in no sorter, because the wall clock has decided about them.
 pub(crate) const AT_ONCE: Position = Position::MIN.then_by_clock();
 
+/// Moves the stream times of a `load_first` topic before those of all other events.
+const LOAD_SHIFT_MS: i64 = 1 << 62;
+
 /// A smaller index takes one byte of a path. A larger one follows this byte in eight.
 const LARGE_INDEX: u8 = 0xFE;
 /// Follows all indexes. The results of an overdue timer come after those of the event that set it.
@@ -23,6 +26,15 @@ pub(crate) fn order_at(position: Position) -> OrderKey {
     OrderKey {
         position,
         path: Box::default(),
+    }
+}
+
+/// The position of a record of a `load_first` topic whose keys are spread over its partitions. Such
+/// records precede all others, and keep their order among themselves so that a key's last one wins.
+pub(crate) fn loaded_at(position: Position) -> Position {
+    Position {
+        time_ms: position.time_ms.saturating_sub(LOAD_SHIFT_MS),
+        ..position.then_by_clock()
     }
 }
 

@@ -18,7 +18,7 @@ const CONFIRMATION_LASTS: Duration = Duration::from_secs(3);
 /// After a leader was away, nothing is concluded from silence for this long.
 const RECOVERY: Duration = Duration::from_secs(3);
 /// An event is recent if it is less than this, and the stated delay, behind the clock.
-const RECENT: Duration = Duration::from_mins(1);
+pub(crate) const RECENT: Duration = Duration::from_mins(1);
 /// Unless a delay is stated, an event may take this much longer to arrive than the last one did.
 /// Highwater's and Kafka's producers retry for this long.
 const ALLOWANCE: Duration = Duration::from_mins(2);

@@ -210,20 +210,11 @@ impl Plan {
 
     /// `None` if the topic is no repartition topic.
     pub(crate) fn placement(&self, topic: &str) -> Option<Placement> {
-        let writer = |topic: &str| {
-            self.stages.iter().enumerate().find_map(|(stage, planned)| {
-                let mut nodes = planned.steps.iter().map(|step| &step.node);
-                let writes = |node: &Node| node.target.iter().any(|it| *it.name == *topic);
-                Some((stage, nodes.position(|node| node.is_move && writes(node))?))
-            })
-        };
         let mut upstream = BTreeSet::new();
-        let mut pending = vec![writer(topic)?];
-        while let Some((stage, step)) = pending.pop() {
-            if upstream.insert((stage, step)) {
-                let node = &self.stages[stage].steps[step].node;
-                pending.extend(node.inputs.iter().map(|edge| (stage, edge.from.node)));
-                pending.extend(node.reading().and_then(|it| writer(&it.topic.name)));
+        let mut pending = vec![self.sender_of(topic)?];
+        while let Some(step) = pending.pop() {
+            if upstream.insert(step) {
+                pending.extend(self.feeders_of(step));
             }
         }
         let mut before = BTreeMap::new();

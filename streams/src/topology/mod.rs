@@ -296,7 +296,7 @@ impl Node {
 
     /// Whether the input at this index is the table of a plain lookup. Such a table has no say in
     /// the time of the results, so a silent one never stops a window.
-    pub(crate) fn takes_only_rows(&self, input: usize) -> bool {
+    pub(crate) fn ignores_time_of(&self, input: usize) -> bool {
         self.rows == Rows::LooksUp && input == 1
     }
 

@@ -72,6 +72,7 @@ fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
 pub(super) fn propagate(placed: &mut [Placed], goes_first: &[bool]) -> (Vec<Needs>, Vec<Waits>) {
     let mut all = vec![Needs::default(); placed.len()];
     let mut waits = vec![Waits::ForNothing; placed.len()];
+    let has_scattered_load = stems_from_scattered_load(placed);
     for index in (0..placed.len()).rev() {
         let node = &placed[index].node;
         all[index].time |= node.uses_time;
@@ -81,7 +82,7 @@ pub(super) fn propagate(placed: &mut [Placed], goes_first: &[bool]) -> (Vec<Need
         let (own, is_lookup) = (all[index], node.rows == Rows::LooksUp);
         let placed_keys = node.is_keyed || (own.placed_keys && !node.scatters_keys);
         let state = node.is_keyed || (own.state && !node.is_move);
-        waits[index] = Waits::of(node, own, goes_first[index]);
+        waits[index] = Waits::of(node, own, goes_first[index] && !has_scattered_load[index]);
         let takes_order = waits[index].sorts() || node.ordering == Ordering::ComparesKeys;
         let takes_changes = takes_order || is_lookup || node.uses_time;
         // The former keys of late events order them also behind an operator that retimes.
@@ -122,6 +123,22 @@ pub(super) fn loaded_first(placed: &[Placed]) -> Vec<bool> {
         all.push(match node.reading() {
             Some(reading) if sources.is_empty() => reading.topic.is_loaded_first,
             _ => sources.iter().all(|(_, source)| all[*source]),
+        });
+    }
+    all
+}
+
+/// For each node, whether it stems from a `load_first` topic that can have a key in several
+/// partitions. The operators behind such a topic must sort its records.
+fn stems_from_scattered_load(placed: &[Placed]) -> Vec<bool> {
+    let mut all: Vec<bool> = Vec::new();
+    for (index, Placed { node, .. }) in placed.iter().enumerate() {
+        let sources = sources(placed, index);
+        all.push(match node.reading() {
+            Some(reading) if sources.is_empty() => {
+                reading.topic.is_loaded_first && node.scatters_keys
+            }
+            _ => sources.iter().any(|(_, source)| all[*source]),
         });
     }
     all

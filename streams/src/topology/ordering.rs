@@ -44,7 +44,8 @@ pub(crate) enum Waits {
 }
 
 impl Waits {
-    /// `goes_first` if the operator's input stems only from `load_first` topics.
+    /// `goes_first` if the operator's input stems only from `load_first` topics that need no
+    /// sorting.
     pub(super) fn of(node: &Node, needs: Needs, goes_first: bool) -> Self {
         let waits = match node.ordering {
             Ordering::ByEventTime => return Self::ForEventTime,
@@ -107,7 +108,7 @@ pub(super) fn disorders(placed: &[Placed]) -> Vec<(Duration, Duration)> {
     for (index, Placed { node, .. }) in placed.iter().enumerate() {
         let timed_inputs = sources(placed, index)
             .into_iter()
-            .filter(|(input, _)| !node.takes_only_rows(*input));
+            .filter(|(input, _)| !node.ignores_time_of(*input));
         let of_inputs = timed_inputs.map(|(_, source)| all[source].1).max();
         let of_topic = node
             .reading()
@@ -180,7 +181,7 @@ pub(super) fn neighbours(
         for (input, source) in inputs {
             own.all.extend(&ancestors[source].all);
             own.of_frontier.extend(&ancestors[source].of_frontier);
-            if !node.takes_only_rows(input) {
+            if !node.ignores_time_of(input) {
                 own.of_watermark.extend(&ancestors[source].of_watermark);
             }
         }

@@ -318,12 +318,28 @@ impl Plan {
     /// The number of tasks that write a repartition topic. `None` for any other topic.
     pub(crate) fn senders_of(&self, reading: &Reading) -> Option<u32> {
         reading.moved_format?;
-        let mut steps = self.stages.iter().flat_map(|stage| &stage.steps);
-        let writes = |step: &&PlannedStep| {
+        let (stage, step) = self.sender_of(&reading.topic.name)?;
+        Some(self.stages[stage].steps[step].partitions)
+    }
+
+    /// The indexes of the stage and the step that write a repartition topic.
+    pub(super) fn sender_of(&self, topic: &str) -> Option<(usize, usize)> {
+        let writes = |step: &PlannedStep| {
             let target = step.node.target.as_ref();
-            target.is_some_and(|target| target.name == reading.topic.name)
+            step.node.is_move && target.is_some_and(|target| *target.name == *topic)
         };
-        steps.find(writes).map(|sink| sink.partitions)
+        let mut stages = self.stages.iter().enumerate();
+        stages.find_map(|(index, stage)| Some((index, stage.steps.iter().position(writes)?)))
+    }
+
+    /// The steps that feed a step, by input. The reader of a repartition topic has its sender.
+    pub(super) fn feeders_of(&self, (stage, step): (usize, usize)) -> Vec<(usize, usize)> {
+        let node = &self.stages[stage].steps[step].node;
+        if let Some(reading) = node.reading() {
+            return self.sender_of(&reading.topic.name).into_iter().collect();
+        }
+        let edges = node.inputs.iter();
+        edges.map(|edge| (stage, edge.from.node)).collect()
     }
 }
 

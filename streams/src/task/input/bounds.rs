@@ -9,7 +9,7 @@ use crate::Time;
 use crate::task::Progress;
 use crate::task::timing::Timing;
 use crate::time::{
-    AT_ONCE, Around, Mark, Now, Position, Published, Sightings, TopicTime, frontier_at,
+    AT_ONCE, Around, Mark, Now, Position, Published, Sightings, TopicTime, frontier_at, loaded_at,
 };
 
 /// Lets the frontier of a quiet partition follow the other partitions. See
@@ -59,6 +59,12 @@ impl Input {
     /// The position of the event that comes next.
     #[inline]
     pub(in crate::task) fn position_of(&self, record: &Record, time: Time, now: Now) -> Position {
+        if self.is_loaded_in_order
+            && let Timing::Partition(partition) = &self.timing
+        {
+            let stream_time = partition.stream_time_of(time, now);
+            return loaded_at(self.position_at(stream_time, record.offset.0));
+        }
         // A change that an earlier program has repartitioned without an order key must keep its
         // place in the log. Its time may be older than that of the change which it replaces.
         if self.goes_first || self.has_sorted_changes {
@@ -85,6 +91,9 @@ impl Input {
     /// older row of its key that still waits in a sorter can overwrite it.
     pub(in crate::task) fn position_of_retried(&self) -> Position {
         let stream_time = match &self.timing {
+            Timing::Partition(partition) if self.is_loaded_in_order => {
+                return loaded_at(self.position_at(partition.known.stream_time, self.position));
+            }
             Timing::Partition(partition) if !self.goes_first => partition.known.stream_time,
             Timing::Processing(clock) if !self.goes_first => *clock,
             _ => return AT_ONCE,

@@ -101,6 +101,16 @@ fn bound(pass: &Pass<'_>) -> Position {
     }
 }
 
+/// The bound for timers. The frontier of `load_first` topics passes all times once they are read.
+#[inline]
+fn timer_bound(pass: &Pass<'_>, bound: Position) -> Position {
+    let step = pass.step();
+    if step.goes_first && step.waits == Waits::ForFrontier {
+        return frontier_at(pass.watermark(), step.disorder);
+    }
+    bound
+}
+
 /// Keeps the bounds of the next operators below what waits at this position.
 fn hold_before(pass: &mut Pass<'_>, position: Position) {
     let own_watermark = Time::from_millis(position.time_ms) - lag(pass);
@@ -170,13 +180,14 @@ impl Gate {
         }
         let bound = bound(pass);
         let first_position = first.as_ref().map(|first| first.order.position);
-        if let Some((time, position)) = self.due_timer(pass, due, bound)
+        let timer_bound = timer_bound(pass, bound);
+        if let Some((time, position)) = self.due_timer(pass, due, timer_bound)
             && first_position.is_none_or(|first| position <= first)
         {
-            return self.fire(pass, time, position, bound);
+            return self.fire(pass, time, position, timer_bound);
         }
         let Some(first) = first else {
-            self.end_drain(pass, bound);
+            self.end_drain(pass, timer_bound);
             return Decision::Wait;
         };
         let position = first.order.position;

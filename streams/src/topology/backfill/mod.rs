@@ -168,20 +168,6 @@ impl<'a> Search<'a> {
         &self.step(id).node
     }
 
-    /// The operator before each input. The reader of a repartition topic has that topic's writer.
-    fn sources(&self, id: Id) -> Vec<Id> {
-        let node = self.node(id);
-        if let Some(reading) = node.reading().filter(|it| it.moved_format.is_some()) {
-            let writes = |id: &Id| {
-                let target = self.node(*id).target.as_ref();
-                target.is_some_and(|topic| topic.name == reading.topic.name)
-            };
-            return self.ids().filter(writes).collect();
-        }
-        let edges = node.inputs.iter();
-        edges.map(|edge| (id.0, edge.from.node)).collect()
-    }
-
     /// Whether it is a stateful operator without complete state.
     fn is_new(&self, id: Id) -> bool {
         let node = self.node(id);
@@ -203,7 +189,7 @@ impl<'a> Search<'a> {
         let node = self.node(id);
         let mut part = Part::default();
         let mut obstacle = None;
-        for (input, source) in self.sources(id).into_iter().enumerate() {
+        for (input, source) in self.plan.feeders_of(id).into_iter().enumerate() {
             let need = match node.rows {
                 Rows::Derives | Rows::Delays => Need::Rows,
                 _ if is_table_of_lookup(node, input) => Need::Rows,
@@ -253,7 +239,7 @@ impl<'a> Search<'a> {
             }
         }
         let mut part = Part::default();
-        for (input, source) in self.sources(id).into_iter().enumerate() {
+        for (input, source) in self.plan.feeders_of(id).into_iter().enumerate() {
             part.add_input(id, input, self.supply(source, need)?);
         }
         Ok(part)
@@ -273,7 +259,7 @@ impl<'a> Search<'a> {
         while let Some(source) = pending.pop() {
             for id in self.ids() {
                 let node = self.node(id);
-                let inputs = self.sources(id).into_iter().enumerate();
+                let inputs = self.plan.feeders_of(id).into_iter().enumerate();
                 for (input, _) in inputs.filter(|(_, from)| *from == source) {
                     if node.is_keyed && !self.is_new(id) && !self.is_target(id) {
                         refuse_events(self.node(target), node, input)?;
