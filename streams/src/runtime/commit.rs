@@ -9,7 +9,7 @@ use highwater_streams_plan::topics;
 
 use super::session::Session;
 use super::written_topics::create_chosen;
-use super::{Delivery, partition_of, set_aside};
+use super::{Delivery, partition_of, set_aside, young_tables};
 use crate::error::Result;
 use crate::state::Landmark;
 use crate::task::{Batch, Commit, TaskId};
@@ -55,6 +55,7 @@ impl Committer {
         &mut self,
         commits: &mut [(TaskId, Commit)],
     ) -> Result<StateOffsets> {
+        young_tables::check_before_commit(&self.session, commits).await?;
         let started = Instant::now();
         let (mut early, mut batches, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
         for (task, commit) in commits {

@@ -13,7 +13,7 @@ use super::expired_deletes::note_first_reads;
 use super::plan_topic::Reading;
 use super::written_topics::{create_topics, describe, drop_watermarks};
 use super::young_tables::{self, UnreadTable};
-use super::{Instance, leftovers, misplaced, published, retries, set_aside};
+use super::{Instance, leftovers, misplaced, offsets, published, retries, set_aside};
 use crate::Start;
 use crate::error::{Error, Result};
 use crate::topic::{Clock, pattern};
@@ -42,7 +42,7 @@ impl Survey {
             .contains_key(&topics::plan(&instance.settings.name))
         {
             // The offsets go first, so that none is of a plan that is stored meanwhile.
-            survey.commits = leftovers::fetch_commits(instance).await?;
+            survey.commits = offsets::fetch_commits(instance).await?;
             survey.reading.read_on().await?;
             // Another instance may have created topics and stored its plan in the meantime.
             survey.existing = catalog(&admin).await?;
@@ -119,13 +119,13 @@ impl Draft {
         if misplaced::sample(instance, &self.plan, [&self.old, &self.stored], commits).await? {
             return Ok(false);
         }
-        let mut unread =
-            young_tables::unread_tables(&instance.graph, &self.stored, existing, commits);
-        if is_start {
-            unread = young_tables::check(instance, &self.plan, unread).await?;
-        }
-        self.unread_tables = unread;
         published::find_writers(instance, &mut self.plan, existing).await?;
+        let plans = [&self.old, &self.stored];
+        self.unread_tables =
+            young_tables::unread_tables(instance, &self.plan, plans, existing, commits);
+        if is_start {
+            young_tables::check_at_start(instance, &self.plan, &mut self.unread_tables).await?;
+        }
         Ok(true)
     }
 
@@ -223,7 +223,7 @@ async fn locate_inputs(
     Ok(())
 }
 
-/// Makes [`stored::Plan::known_inputs`] fit the cluster. A topic that was created anew has no past.
+/// Makes [`stored::Plan::known_inputs`] fit the cluster. A recreated topic has no past.
 /// One that only the offsets name has: a plan of 0.1.1 lists no former inputs, and a later one
 /// loses those that its user may not see.
 fn update_past(
@@ -256,7 +256,7 @@ fn update_past(
     old.former_inputs.extend(unlisted);
 }
 
-/// An app whose offsets were deleted begins anew, with the records that all partitions still have.
+/// An app whose offsets were deleted begins again, with the records that all partitions still have.
 fn added_from(input: &stored::Input, old: &stored::Plan, commits: &GroupCommits) -> Option<u32> {
     let first = old.known_input(&input.topic)?.first_added_partition();
     let is_read = commits.offsets.keys().any(|at| *at.topic == *input.topic);

@@ -11,7 +11,7 @@ use highwater_streams_plan::{Plan, expired_deletes_cause, first_read_key};
 
 use super::deployment::Deployment;
 use super::plan_topic::{PlanWriter, Reading};
-use super::{Instance, halt, leftovers, partition_of};
+use super::{Instance, halt, offsets, partition_of};
 use crate::error::{Error, Result};
 use crate::task::Progress;
 
@@ -117,7 +117,7 @@ impl<'a> DeleteWatch<'a> {
         if self.deployment.first_reads.is_empty() {
             return Ok(());
         }
-        let now = committed_by_tasks(&leftovers::fetch_commits(self.instance).await?);
+        let now = committed_by_tasks(&offsets::fetch_commits(self.instance).await?);
         let mut interval = MAX_INTERVAL;
         for (topic, first_reads) in &self.deployment.first_reads {
             let described = self.instance.client.admin().topic(topic).await?;

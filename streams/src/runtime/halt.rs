@@ -4,7 +4,7 @@ use highwater_streams_plan::{HALT_KEY, progress::Metadata};
 
 use super::deployment::Deployment;
 use super::plan_topic::{PlanWriter, Reading};
-use super::{Instance, leftovers};
+use super::{Instance, offsets};
 use crate::error::{Error, Result};
 
 /// Fails if the plan topic says that the app must not run.
@@ -32,14 +32,13 @@ fn error(instance: &Instance, cause: String) -> Error {
 /// skip the next records there.
 pub(super) async fn check_offsets(instance: &Instance, deployment: &Deployment) -> Result<()> {
     let admin = instance.client.admin();
-    let commits = leftovers::fetch_commits(instance).await?;
+    let commits = offsets::fetch_commits(instance).await?;
     let stages = &deployment.stored.stages;
     for input in stages.iter().flat_map(|stage| &stage.inputs) {
         let topic = &input.topic;
         for described in admin.topic(topic).await?.partitions {
             let partition = described.partition;
-            let mut offsets = commits.offsets.iter();
-            let Some((_, commit)) = offsets.find(|(at, _)| at.is(topic, partition)) else {
+            let Some(commit) = offsets::commit_in(&commits, topic, partition) else {
                 continue;
             };
             if commit.offset <= described.end || Metadata::parse(&commit.metadata).is_none() {

@@ -8,6 +8,7 @@ use highwater_streams_plan::{self as stored, state_log};
 
 use super::Instance;
 use super::deployment::Catalog;
+use super::offsets::{commit_in, fetch_commits};
 use crate::error::{Error, Result};
 use crate::task::read_records;
 
@@ -191,18 +192,6 @@ async fn has_state_without_offsets(
         && fetch_commits(instance).await?.count() == 0)
 }
 
-pub(super) async fn fetch_commits(instance: &Instance) -> Result<GroupCommits> {
-    match instance
-        .client
-        .admin()
-        .commits(&instance.settings.name)
-        .await
-    {
-        Err(error) if error.reason() == Reason::GroupIdNotFound => Ok(GroupCommits::default()),
-        commits => Ok(commits?),
-    }
-}
-
 /// Whether a record that `counts` lies behind the group's offsets.
 pub(super) async fn has_unread(
     instance: &Instance,
@@ -211,12 +200,9 @@ pub(super) async fn has_unread(
     partitions: u32,
     counts: fn(&Record) -> bool,
 ) -> Result<bool> {
-    let offsets = &commits.offsets;
     for partition in 0..partitions {
-        let committed = offsets.iter().find(|(at, _)| at.is(topic, partition));
-        let start = committed.map_or(StartOffset::Earliest, |(_, at)| {
-            StartOffset::at(at.offset.0)
-        });
+        let committed = commit_in(commits, topic, partition);
+        let start = committed.map_or(StartOffset::Earliest, |at| StartOffset::at(at.offset.0));
         let mut consumer = instance
             .client
             .consumer()

@@ -4,20 +4,24 @@
 //! which the input passes a repartition topic, and the other instances follow that plan.
 //!
 //! Other tasks could commit meanwhile without the records that were misplaced, for example a join
-//! without its row. So the first records of each partition are checked before any task starts.
+//! without its row. So a new table is checked whole before any task starts, and other inputs by
+//! the first records of each partition.
 
 use std::collections::BTreeMap;
 
 use futures::TryStreamExt;
 use highwater_client::{GroupCommits, partition_of_key};
+use highwater_proto::batch::Record;
 use highwater_streams_plan as stored;
 
 use super::deployment::Catalog;
-use super::{Instance, first_records};
+use super::first_records::{self, Search};
+use super::{Instance, offsets};
 use crate::error::{Error, Result};
 use crate::topology::Plan;
 
-/// How many records of each partition are checked before a new plan is stored.
+/// How many records of each partition are checked before a new plan is stored. A new table is
+/// checked whole.
 const SAMPLED_RECORDS: usize = 1000;
 
 /// The first misplaced record of each input that the stored plan does not repartition yet.
@@ -92,9 +96,14 @@ pub(super) async fn sample(
         let starts = if past_matters && old.input(topic).is_some() {
             (0..input.partitions).map(|it| input.start(it)).collect()
         } else {
-            first_records::next_offsets(input, commits)
+            offsets::next_offsets(input, commits)
         };
-        if let Some(finding) = find(instance, topic, &starts).await? {
+        let limit = if input.is_table && !offsets::has_read(commits, topic) {
+            usize::MAX
+        } else {
+            SAMPLED_RECORDS
+        };
+        if let Some(finding) = find(instance, topic, &starts, limit).await? {
             instance.board().add_misplaced(topic, finding);
             is_found = true;
         }
@@ -111,15 +120,26 @@ fn relies_on_placement(plan: &Plan, topic: &str) -> bool {
     })
 }
 
-async fn find(instance: &Instance, topic: &str, starts: &[Option<u64>]) -> Result<Option<Finding>> {
+/// Reads up to `limit` records of each partition.
+async fn find(
+    instance: &Instance,
+    topic: &str,
+    starts: &[Option<u64>],
+    limit: usize,
+) -> Result<Option<Finding>> {
     let partitions = u32::try_from(starts.len()).unwrap_or(u32::MAX);
-    let mut samples = first_records::read(instance, topic, starts, SAMPLED_RECORDS);
-    while let Some((partition, records)) = samples.try_next().await? {
-        let misplaced = records.iter().find(|record| {
-            let key = record.key.as_deref();
-            key.is_some_and(|key| partition_of_key(key, partitions) != partition)
-        });
-        if let Some(record) = misplaced {
+    let is_misplaced = |partition: u32, record: &Record| {
+        let key = record.key.as_deref();
+        key.is_some_and(|key| partition_of_key(key, partitions) != partition)
+    };
+    let search = Search {
+        read: limit,
+        kept: 1,
+        is_wanted: &is_misplaced,
+    };
+    let mut samples = first_records::read(instance, topic, starts, search);
+    while let Some((partition, misplaced)) = samples.try_next().await? {
+        if let Some(record) = misplaced.first() {
             let offset = record.offset.0;
             return Ok(Some(Finding { partition, offset }));
         }
@@ -131,10 +151,8 @@ async fn find(instance: &Instance, topic: &str, starts: &[Option<u64>]) -> Resul
 pub(super) fn announce(instance: &Instance, commits: &GroupCommits) {
     let findings = std::mem::take(&mut instance.board().misplaced);
     for (topic, finding) in findings {
-        let mut offsets = commits.offsets.iter();
-        let was_processed = offsets.any(|(at, commit)| {
-            at.is(&topic, finding.partition) && commit.offset.0 > finding.offset
-        });
+        let commit = offsets::commit_in(commits, &topic, finding.partition);
+        let was_processed = commit.is_some_and(|commit| commit.offset.0 > finding.offset);
         let past = if was_processed {
             ". The app has processed such records before, so its earlier joins and counts by key \
              may be wrong. `highwater app reset` computes them again"

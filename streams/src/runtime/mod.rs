@@ -25,6 +25,7 @@ mod lease;
 mod leftovers;
 mod metrics;
 mod misplaced;
+mod offsets;
 mod old_instances;
 mod plan_topic;
 mod plan_watch;

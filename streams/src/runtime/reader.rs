@@ -25,7 +25,7 @@ const MOMENT: Duration = Duration::from_secs(1);
 ///
 /// An answer has every change that readers of committed records could see when it was asked for.
 /// The first question about a partition reads all of it into memory, and later ones read what is
-/// new. A topic that is created anew or grows is read again.
+/// new. A topic that is created again or grows is read again.
 ///
 /// Brokers reuse offsets after they are restored from a backup or have lost records. Open a new
 /// reader then: this one notices only if the log is shorter, or has a record of another time where

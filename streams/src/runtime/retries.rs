@@ -7,7 +7,7 @@ use futures::FutureExt;
 use highwater_client::{Client, GroupCommits, Reason, StartOffset};
 use highwater_streams_plan::{self as stored, topics};
 
-use super::deployment::{Catalog, catalog};
+use super::deployment::Catalog;
 use super::{Instance, leftovers};
 use crate::error::Result;
 use crate::task::{ChangedKeys, Offsets, Retrying};
@@ -69,8 +69,10 @@ pub(super) async fn has_unread(
     input: &str,
 ) -> Result<bool> {
     let name = topics::retry(&instance.settings.name, input);
-    let Some((_, partitions)) = catalog(&instance.client.admin()).await?.remove(&name) else {
-        return Ok(false);
+    let partitions = match instance.client.admin().topic(&name).await {
+        Ok(topic) => u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
+        Err(error) if error.reason() == Reason::UnknownTopicOrPartition => return Ok(false),
+        Err(error) => return Err(error.into()),
     };
     leftovers::has_unread(instance, commits, &name, partitions, |_| true).await
 }

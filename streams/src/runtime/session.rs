@@ -17,7 +17,7 @@ use super::plan_watch::PlanWatch;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{Instance, Until, bounded, halt, old_instances, topic_times, worker, young_tables};
+use super::{Instance, Until, bounded, halt, old_instances, topic_times, worker};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -143,7 +143,6 @@ pub(super) async fn run(
         error = watchdog.until_stuck() => Err(error),
         never = publisher.run() => match never {},
         error = deletes.until_overtaken() => Err(error),
-        never = young_tables::watch(&session) => match never {},
         never = topic_times::follow(&session) => match never {},
     };
     if matches!(end, Ok(End::Stopped | End::TopicsChanged | End::Takeover)) {

@@ -22,7 +22,7 @@ use super::draft::{Draft, Survey};
 use super::lease::{self, Lease};
 use super::plan_topic::Reading;
 use super::stores::Stores;
-use super::{Instance, Until, backfill, bounded, halt, in_flight, leftovers};
+use super::{Instance, Until, backfill, bounded, halt, in_flight, leftovers, offsets};
 use crate::error::Result;
 
 /// The pause between two checks of the running instances. A draining task commits more often.
@@ -134,7 +134,7 @@ impl Takeover<'_> {
             if !self.lease.is_held(reading) || leftovers::members(instance).await?.is_empty() {
                 return Ok(false);
             }
-            let commits = leftovers::fetch_commits(instance).await?;
+            let commits = offsets::fetch_commits(instance).await?;
             let offsets = input_offsets(&reading.plan, &commits);
             if in_flight::has_any(instance, &reading.plan, &commits).await? {
                 earlier = None;

@@ -3,23 +3,30 @@
 //! Such events find no row. That is right if the table really was empty then, and wrong if its rows
 //! were only loaded later. The records cannot tell which, so the program must: with
 //! `Topic::starts_empty` or `Topic::load_first`.
+//!
+//! An instance makes the check when it starts. If the events or the table are still empty then, it
+//! repeats the check before it commits their first records. Only live events may find the table
+//! empty without such a call, because the app has seen for itself that there were no rows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
 use highwater_client::GroupCommits;
 use highwater_proto::batch::Record;
-use highwater_streams_plan::{self as stored, progress::Metadata};
+use highwater_streams_plan as stored;
 
 use super::deployment::Catalog;
+use super::first_records::{self, Search};
+use super::offsets::{has_read, next_offsets};
 use super::session::Session;
-use super::{Instance, first_records};
+use super::{Instance, Until};
 use crate::Time;
 use crate::error::{Error, Result, catch_panic};
 use crate::state::Store;
-use crate::task::{Decoded, Setup};
+use crate::task::{Commit, Decoded, Setup, TaskId};
+use crate::time::RECENT;
 use crate::topic::Clock;
 use crate::topology::{Graph, Plan, Reading, Rows};
 
@@ -27,9 +34,6 @@ use crate::topology::{Graph, Plan, Reading, Rows};
 const TOLERANCE: Duration = Duration::from_secs(1);
 /// How many records of a partition are searched for one that has an event time.
 const SEARCHED_RECORDS: usize = 100;
-/// The pause between two looks at an empty topic doubles from the first to the longest.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
 /// For each topic and partition, the offset from which the app reads. `None` is the earliest.
 type Starts = BTreeMap<String, Vec<Option<u64>>>;
@@ -41,33 +45,59 @@ pub(super) struct UnreadTable {
     name: String,
     rows: Starts,
     events: Starts,
+    /// The lookup waits for the table, or for the app that writes it, so the rows may still come.
+    waits_for_rows: bool,
+    /// Events from this time on are live for this instance.
+    live_since: Time,
+    /// Locked during a comparison, so that no other worker commits meanwhile.
+    watch: tokio::sync::Mutex<Watch>,
+}
+
+/// Tells when the check must be repeated.
+#[derive(Default)]
+struct Watch {
+    awaited: Awaited,
+    /// The offsets of the commits that have been checked, by topic and partition.
+    offsets: BTreeMap<(Arc<str>, u32), u64>,
+}
+
+/// The side whose first record the check needs next.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Awaited {
+    #[default]
+    EitherSide,
+    Events,
+    Rows,
+    Nothing,
 }
 
 enum Comparison {
-    /// One of the two sides has no record yet.
-    Open,
+    NoEvents,
+    NoRows { first_event: Time },
     RowsComeFirst,
-    /// With the message for the user.
-    EventsComeFirst(String),
+    EventsComeFirst { first_event: Time, first_row: Time },
 }
 
-/// The tables that must be checked under a plan.
+/// The tables that must be checked under the new plan.
 pub(super) fn unread_tables(
-    graph: &Graph,
-    plan: &stored::Plan,
+    instance: &Instance,
+    plan: &Plan,
+    [old, new]: [&stored::Plan; 2],
     existing: &Catalog,
     commits: &GroupCommits,
 ) -> Vec<UnreadTable> {
+    let graph = &instance.graph;
     let starts_of = |readings: &[&Reading]| {
         let names = readings.iter().map(|reading| &reading.topic.name);
         let topics = names.flat_map(|name| graph.matching(name, existing));
         let mut starts = Starts::new();
-        for input in topics.filter_map(|topic| plan.input(topic)) {
-            let offsets = first_records::next_offsets(input, commits);
+        for input in topics.filter_map(|topic| new.input(topic)) {
+            let offsets = next_offsets(input, commits);
             starts.insert(input.topic.clone(), offsets);
         }
         starts
     };
+    let is_read = |starts: &Starts| starts.keys().any(|topic| has_read(commits, topic));
     let mut unread = Vec::new();
     for lookup in graph.nodes.iter().filter(|node| node.rows == Rows::LooksUp) {
         let mut streams = sources(graph, lookup.inputs[0].from.node);
@@ -76,20 +106,31 @@ pub(super) fn unread_tables(
         if streams.is_empty() || !tables.iter().all(|table| table.is_table) {
             continue;
         }
+        let events = starts_of(&streams);
+        let has_run = old.state.get(&lookup.name).is_some_and(|it| it.is_used);
+        let has_passed_check = has_run && is_read(&events);
         for table in tables {
             let topic = &table.topic;
             if topic.is_loaded_first || topic.starts_empty || topic.clock == Clock::Processing {
                 continue;
             }
             let rows = starts_of(&[table]);
-            if !rows.keys().any(|topic| has_read(commits, topic)) {
-                unread.push(UnreadTable {
-                    operator: lookup.name.clone(),
-                    name: topic.name.to_string(),
-                    rows,
-                    events: starts_of(&streams),
-                });
+            let has_writers = rows.keys().any(|topic| plan.writers.contains_key(topic));
+            let is_awaited = has_writers || topic.time.max_delay == Some(Duration::MAX);
+            let waits_for_rows = is_awaited && instance.until == Until::Stopped;
+            let is_known = rows.keys().all(|topic| old.input(topic).is_some());
+            if is_read(&rows) || (has_passed_check && is_known && !waits_for_rows) {
+                continue;
             }
+            unread.push(UnreadTable {
+                operator: lookup.name.clone(),
+                name: topic.name.to_string(),
+                rows,
+                events: events.clone(),
+                waits_for_rows,
+                live_since: instance.now().wall - RECENT,
+                watch: tokio::sync::Mutex::default(),
+            });
         }
     }
     unread
@@ -111,55 +152,58 @@ fn sources(graph: &Graph, index: usize) -> Vec<&Reading> {
     readings
 }
 
-/// An offset that a command has set does not count, since the app has no rows from before it.
-fn has_read(commits: &GroupCommits, topic: &str) -> bool {
-    commits.offsets.iter().any(|(at, commit)| {
-        *at.topic == *topic && commit.offset.0 > 0 && Metadata::parse(&commit.metadata).is_some()
-    })
-}
-
-/// Fails if events come before their table. Returns the tables for which that is not known yet.
-pub(super) async fn check(
+/// Fails if events come before their table.
+pub(super) async fn check_at_start(
     instance: &Instance,
     plan: &Plan,
-    tables: Vec<UnreadTable>,
-) -> Result<Vec<UnreadTable>> {
-    let mut open = Vec::new();
+    tables: &mut [UnreadTable],
+) -> Result<()> {
     for table in tables {
-        match table.compare(instance, plan).await? {
-            Comparison::Open => open.push(table),
-            Comparison::RowsComeFirst => {}
-            Comparison::EventsComeFirst(message) => return Err(Error::Invalid(message)),
+        let comparison = table.compare(instance, plan).await?;
+        if let Some(problem) = table.problem(&comparison) {
+            return Err(Error::Invalid(problem));
+        }
+        if matches!(comparison, Comparison::RowsComeFirst) {
+            table.watch.get_mut().awaited = Awaited::Nothing;
         }
     }
-    Ok(open)
+    Ok(())
 }
 
-/// Warns when a table that was open at the start turns out to come after its events.
-pub(super) async fn watch(session: &Session) -> Infallible {
-    let instance = &session.instance;
-    let mut open: Vec<_> = session.deployment.unread_tables.iter().collect();
-    let mut pause = FIRST_PAUSE;
-    while !open.is_empty() {
-        tokio::time::sleep(pause).await;
-        pause = LONGEST_PAUSE.min(2 * pause);
-        for table in std::mem::take(&mut open) {
-            match table.compare_if_written(instance, session.plan()).await {
-                Ok(Comparison::Open) => open.push(table),
-                Ok(Comparison::RowsComeFirst) => {}
-                Ok(Comparison::EventsComeFirst(message)) => report(session, table, message),
-                Err(error) => {
-                    tracing::debug!(%error, "cannot read the first records of a lookup");
-                    open.push(table);
-                }
+/// Fails if these commits have the first events or rows of a lookup, and old events come first.
+pub(super) async fn check_before_commit(
+    session: &Session,
+    commits: &[(TaskId, Commit)],
+) -> Result<()> {
+    for table in &session.deployment.unread_tables {
+        let mut watch = table.watch.lock().await;
+        let advanced = table.advanced_partitions(&watch, commits);
+        if advanced.is_empty() {
+            continue;
+        }
+        let comparison = table.compare(&session.instance, session.plan()).await?;
+        match (table.problem(&comparison), &comparison) {
+            (Some(problem), Comparison::EventsComeFirst { first_event, .. })
+                if *first_event >= table.live_since =>
+            {
+                report(session, table, &problem);
             }
+            (Some(problem), _) => return Err(Error::Invalid(problem)),
+            (None, _) => {}
         }
+        watch.offsets.extend(advanced);
+        watch.awaited = match comparison {
+            Comparison::NoEvents => Awaited::Events,
+            Comparison::NoRows { .. } => Awaited::Rows,
+            Comparison::RowsComeFirst | Comparison::EventsComeFirst { .. } => Awaited::Nothing,
+        };
     }
-    std::future::pending().await
+    Ok(())
 }
 
-fn report(session: &Session, table: &UnreadTable, message: String) {
-    let note = format!("{message}. `highwater app reset` looks up the earlier events again");
+/// Live events were right to find no row, but the user may have meant to load the table earlier.
+fn report(session: &Session, table: &UnreadTable, problem: &str) {
+    let note = format!("{problem}. `highwater app reset` looks up the earlier events again");
     session.instance.warn(&note, &note);
     if let Some(state) = session.deployment.stored.state.get(&table.operator) {
         let mut board = session.instance.board();
@@ -169,50 +213,89 @@ fn report(session: &Session, table: &UnreadTable, message: String) {
 }
 
 impl UnreadTable {
-    /// Costs one request for each topic as long as one side is empty.
-    async fn compare_if_written(&self, instance: &Instance, plan: &Plan) -> Result<Comparison> {
-        if is_written(instance, &self.rows).await? && is_written(instance, &self.events).await? {
-            return self.compare(instance, plan).await;
+    /// The partitions of the awaited side in which the commits go further than the checked ones.
+    fn advanced_partitions(
+        &self,
+        watch: &Watch,
+        commits: &[(TaskId, Commit)],
+    ) -> Vec<((Arc<str>, u32), u64)> {
+        let is_awaited = |topic: &str| match watch.awaited {
+            Awaited::EitherSide => self.events.contains_key(topic) || self.rows.contains_key(topic),
+            Awaited::Events => self.events.contains_key(topic),
+            Awaited::Rows => self.rows.contains_key(topic),
+            Awaited::Nothing => false,
+        };
+        let mut advanced = Vec::new();
+        for (task, commit) in commits {
+            for (topic, progress) in &commit.progress {
+                if !is_awaited(topic) {
+                    continue;
+                }
+                let partition = (Arc::clone(topic), task.partition);
+                if progress.offset > watch.offsets.get(&partition).copied().unwrap_or(0) {
+                    advanced.push((partition, progress.offset));
+                }
+            }
         }
-        Ok(Comparison::Open)
+        advanced
     }
 
     async fn compare(&self, instance: &Instance, plan: &Plan) -> Result<Comparison> {
-        let Some(first_row) = first_time(instance, plan, &self.rows).await? else {
-            return Ok(Comparison::Open);
-        };
         let Some(first_event) = first_time(instance, plan, &self.events).await? else {
-            return Ok(Comparison::Open);
+            return Ok(Comparison::NoEvents);
+        };
+        let Some(first_row) = first_time(instance, plan, &self.rows).await? else {
+            return Ok(Comparison::NoRows { first_event });
         };
         if first_event >= first_row - TOLERANCE {
             return Ok(Comparison::RowsComeFirst);
         }
-        let Self { operator, name, .. } = self;
-        Ok(Comparison::EventsComeFirst(format!(
-            "the events of the lookup `{operator}` begin at {first_event}, and the rows of {name} \
-             only at {first_row}, so the events in between find no row. If the rows apply to older \
-             events too, give {name} `Topic::load_first`. If the table really had no rows then, \
-             give it `Topic::starts_empty`"
-        )))
+        Ok(Comparison::EventsComeFirst {
+            first_event,
+            first_row,
+        })
     }
-}
 
-async fn is_written(instance: &Instance, topics: &Starts) -> Result<bool> {
-    for (topic, starts) in topics {
-        let partitions = instance.client.admin().topic(topic).await?.partitions;
-        let mut partitions = partitions.iter().zip(starts);
-        if partitions.any(|(of, start)| of.end.0 > start.unwrap_or(0).max(of.start.0)) {
-            return Ok(true);
-        }
+    /// The message for the user, if events would find no row that they may be meant to find.
+    fn problem(&self, comparison: &Comparison) -> Option<String> {
+        let Self { operator, name, .. } = self;
+        let cause = match *comparison {
+            Comparison::NoEvents | Comparison::RowsComeFirst => return None,
+            Comparison::NoRows { first_event } => {
+                if self.waits_for_rows || first_event >= self.live_since {
+                    return None;
+                }
+                format!(
+                    "begin at {first_event}, and {name} is empty, so they find no row. Load the \
+                     table before the events"
+                )
+            }
+            Comparison::EventsComeFirst {
+                first_event,
+                first_row,
+            } => format!(
+                "begin at {first_event}, and the rows of {name} only at {first_row}, so the events \
+                 in between find no row"
+            ),
+        };
+        Some(format!(
+            "the events of the lookup `{operator}` {cause}. If the rows apply to older events too, \
+             give {name} `Topic::load_first`. If the table really had no rows then, give it \
+             `Topic::starts_empty`"
+        ))
     }
-    Ok(false)
 }
 
 /// The lowest event time among the first records of all partitions.
 async fn first_time(instance: &Instance, plan: &Plan, topics: &Starts) -> Result<Option<Time>> {
+    let search = Search {
+        read: SEARCHED_RECORDS,
+        kept: SEARCHED_RECORDS,
+        is_wanted: &|_, _| true,
+    };
     let mut times = Vec::new();
     for (topic, starts) in topics {
-        let mut samples = first_records::read(instance, topic, starts, SEARCHED_RECORDS);
+        let mut samples = first_records::read(instance, topic, starts, search);
         while let Some((_, records)) = samples.try_next().await? {
             for record in records {
                 if let Some(time) = event_time(plan, topic, &record).await {

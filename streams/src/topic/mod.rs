@@ -247,8 +247,9 @@ impl<K: Key, V: Value> Topic<K, V> {
     /// States that this table really had no rows before its first record, so that it is right for
     /// older events to find none.
     ///
-    /// Without this or [`Topic::load_first`], an app refuses to start if the first event of a
-    /// lookup is more than a second older than the first record of a table that it has yet to read.
+    /// Without this or [`Topic::load_first`], an app fails if the first event of a lookup is more
+    /// than a second older than the first record of a table that it has yet to read, or is old and
+    /// finds that table empty.
     pub fn starts_empty(mut self) -> Self {
         self.settings.starts_empty = true;
         self

@@ -97,7 +97,7 @@ async fn deploy(
     let (ends, unread) = committed_ends(runner, draft, survey).await?;
     let mut plan = backfill.plan(&draft.plan, &sizes(&draft.written), unread);
     let stored = plan.succeed(&stored::Plan::default())?;
-    let offsets = Offsets::open(runner, &stored, &ends).await?;
+    let offsets = Offsets::open(runner, &plan, &stored, &ends).await?;
     runner.board().ends = ends;
     let existing = catalog(&admin).await?;
     let mut written = create_topics(&admin, &mut plan, &stored, &existing).await?;

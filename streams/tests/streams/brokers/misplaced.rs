@@ -7,8 +7,8 @@ use highwater_streams_plan::{PLAN_KEY, Plan};
 
 use super::past::change_plan;
 use super::processes::{Process, broker_of_parent};
-use super::{Cluster, app, runs, until};
-use crate::fixture::text;
+use super::{Cluster, app, pair, runs, until};
+use crate::fixture::{minutes, text};
 
 const KEYS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -109,6 +109,58 @@ async fn old_events_find_a_table_that_is_loaded_first_if_either_side_is_repartit
         cluster.run(lookup(&text("rows").load_first())).await;
         assert_eq!(cluster.shown("out").await, "a=a b=b c=c d=d e=e f=f");
     }
+}
+
+#[tokio::test]
+async fn the_newest_row_wins_in_a_table_that_is_loaded_first_and_has_keys_in_two_partitions() {
+    let cluster = Cluster::new(2).await;
+    cluster.create("rows", 2).await;
+    for (value, time) in [("old", at("10:00")), ("new", at("11:00"))] {
+        for (key, place) in KEYS.into_iter().zip(0..) {
+            // Each partition has old rows and new rows, so neither order of reading is right.
+            let partition = (place + u32::from(value == "new")) % 2;
+            let row = Record::to("rows")
+                .partition(partition)
+                .key(key)
+                .value(value);
+            let row = row.timestamp_ms(time.as_millis());
+            cluster.producer.send(row).await.unwrap().await.unwrap();
+        }
+    }
+    for key in KEYS {
+        send_shifted_at(&cluster, "in", key, 0, at("09:00")).await;
+    }
+    let app = app();
+    let rows = app.table(&text("rows").load_first());
+    let lasting = rows.expire_after(minutes(24 * 60));
+    for (table, output) in [(&rows, "out"), (&lasting, "lasting")] {
+        let found = app
+            .stream(&text("in"))
+            .with_table(table, |_, row| row.cloned());
+        found.named(output).to(&text(output));
+    }
+    cluster.run(app).await;
+    for output in ["out", "lasting"] {
+        let expected = "a=new b=new c=new d=new e=new f=new";
+        assert_eq!(cluster.shown(output).await, expected, "{output}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_table_is_searched_whole_for_misplaced_keys_before_any_task_starts() {
+    let cluster = Cluster::new(2).await;
+    cluster.create("rows", 2).await;
+    for key in (0..5000).map(|number| number.to_string()) {
+        let row = Record::to("rows").key(&key).value("row");
+        drop(cluster.producer.send(row).await.unwrap());
+    }
+    cluster.producer.flush().await.unwrap();
+    send_shifted(&cluster, "rows", "a", 1).await;
+    let _instance = cluster.start(lookup(&text("rows").load_first())).await;
+    let plans = cluster.records("app-plan").await;
+    let mut plans = plans.iter().map(pair).filter(|(key, _)| key == PLAN_KEY);
+    let first: Plan = serde_json::from_str(&plans.next().unwrap().1).unwrap();
+    assert!(first.repartitioned.contains("rows"));
 }
 
 #[tokio::test]

@@ -509,7 +509,7 @@ async fn a_record_that_its_input_has_lost_is_retried_unless_the_user_gives_it_up
     assert_eq!(values(&cluster, "out").await, "!a");
 }
 
-/// Counts the changes of a table by their values. The bug is behind the moved topic.
+/// Counts the changes of a table by their values. The bug is behind the repartition topic.
 fn counting_changes(has_bug: bool) -> App {
     let app = app();
     let changes = app.table(&text("in")).changes();

@@ -1,6 +1,6 @@
 //! An instance takes an app over while numbers arrive, and an instance is killed meanwhile.
 
-use std::sync::{Mutex, mpsc};
+use std::sync::{Arc, Mutex, mpsc};
 
 use highwater_streams::aggregate::sum;
 use highwater_streams::{App, OnUnreadable, Topic};
@@ -111,6 +111,60 @@ async fn the_old_instance_goes_on_if_the_backfill_fails() {
 }
 
 #[tokio::test]
+async fn an_interrupted_backfill_that_cannot_go_on_repeats_its_results_only_when_told_to() {
+    let (release, held) = mpsc::channel::<()>();
+    let held = Arc::new(Mutex::new(held));
+    let program = |works: bool| {
+        let app = app().unreadable(OnUnreadable::Stop);
+        let held = Arc::clone(&held);
+        let numbers = app.stream(&Topic::<u64, u64>::json("in"));
+        let checked = numbers.try_map(move |number| {
+            if works || number != 1 {
+                return Ok(number);
+            }
+            held.lock().unwrap().recv().unwrap_or(());
+            Err("a bad release")
+        });
+        let each = checked.deduplicate(minutes(60));
+        each.from_history().to(&Topic::json("each"));
+        app
+    };
+    let cluster = Cluster::new(2).await;
+    // The keys of these numbers are in different partitions, and so with different workers.
+    let other = (0..).find(|key: &u64| partition_of(*key) != partition_of(1));
+    for number in [1, other.unwrap()] {
+        send_numbers(&cluster.producer, number..number + 1).await;
+    }
+    cluster.create("each", 2).await;
+    let first = app();
+    let numbers = first.stream(&Topic::<u64, u64>::json("in"));
+    numbers.to(&Topic::json("out"));
+    cluster.run(first).await;
+
+    let mut bad = cluster.start(program(false)).await;
+    let has_written = async || !cluster.records("each").await.is_empty();
+    highwater_kit::until("a result of the backfill", has_written).await;
+    drop(release);
+    super::in_time(bad.wait()).await.unwrap_err();
+
+    let admin = cluster.client.admin();
+    admin.add_partitions("in", 3).await.unwrap();
+    cluster.assert_refused(program(true), "a second time").await;
+    assert_eq!(cluster.records("each").await.len(), 1);
+    let remedy = "topic delete --override-owner app-backfill.offsets-state";
+    cluster.assert_refused(program(true), remedy).await;
+    let admin = admin.override_owner();
+    let deleted = admin.delete_topic("app-backfill.offsets-state", None);
+    deleted.await.unwrap();
+    cluster.run(program(true)).await;
+    assert_eq!(cluster.records("each").await.len(), 3);
+}
+
+fn partition_of(key: u64) -> u32 {
+    highwater_client::partition_of_key(key.to_string().as_bytes(), 2)
+}
+
+#[tokio::test]
 async fn instances_that_start_together_make_one_backfill() {
     let cluster = Cluster::new(2).await;
     send_numbers(&cluster.producer, 0..NUMBERS).await;
@@ -131,13 +185,16 @@ async fn instances_that_start_together_make_one_backfill() {
 
 #[tokio::test]
 async fn a_takeover_waits_for_a_slow_operator_behind_a_repartition_topic_that_goes() {
+    let (release, held) = mpsc::channel::<()>();
+    let held = Arc::new(Mutex::new(held));
     let program = |has_relay: bool| {
         let app = app();
         let mut numbers = app.stream(&Topic::<u64, u64>::json("in"));
         if has_relay {
             let relay = numbers.key_by(|number| number % 7);
             numbers = relay.window_by_count(1, sum(u64::clone)).in_arrival_order();
-            numbers = numbers.inspect(|_, _, _| std::thread::sleep(minutes(1) / 20_000));
+            let held = Arc::clone(&held);
+            numbers = numbers.inspect(move |_, _, _| held.lock().unwrap().recv().unwrap_or(()));
         }
         let counts = numbers.key_by(|number| number % 2).count();
         counts.to(&Topic::json("out"));
@@ -149,6 +206,9 @@ async fn a_takeover_waits_for_a_slow_operator_behind_a_repartition_topic_that_go
     send_numbers(&cluster.producer, 0..NUMBERS).await;
     until(&mut old, |status| status.summary.records > 0).await;
     let mut new = cluster.start(program(false)).await;
+    let is_requested = async || cluster.table("app-plan").await.contains_key("takeover");
+    highwater_kit::until("the request for the takeover", is_requested).await;
+    drop(release);
     until(&mut new, runs(4)).await;
     cluster.await_output("0=200 1=200").await;
 }

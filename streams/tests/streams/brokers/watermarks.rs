@@ -211,7 +211,7 @@ async fn a_backfill_keeps_the_versions_that_the_next_events_of_a_lookup_need() {
         }
         cluster.send(&["b"]).await;
         cluster.run(versioned_lookups(&["back", "new"])).await;
-        // A lookup that comes back begins anew, without the event that waited in it.
+        // A lookup that comes back begins again, without the event that waited in it.
         for output in ["back", "new"] {
             assert_eq!(cluster.records(output).await.len(), 1);
             assert_eq!(cluster.shown(output).await, "b=first");

@@ -1,10 +1,13 @@
 //! Lookups whose events are older than the first row of their table.
 
+use std::time::Duration;
+
+use highwater_kit::in_time;
 use highwater_streams::{App, Start, Time, Topic, at};
 
 use super::past::attempt;
 use super::{Cluster, app, runs, until};
-use crate::fixture::text;
+use crate::fixture::{seconds, text};
 
 fn lookup(events: &Topic<String, String>, rows: &Topic<String, String>) -> App {
     let app = app();
@@ -57,16 +60,84 @@ async fn the_event_times_of_the_records_that_the_app_will_read_decide() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_loaded_after_the_start_gets_a_note() {
+async fn old_events_are_refused_while_their_table_is_empty() {
+    let cluster = Cluster::new(2).await;
+    cluster.create("rows", 2).await;
+    cluster.send_to("in", "a", "event", at("09:00")).await;
+    let undecided = lookup(&text("in"), &text("rows"));
+    cluster.assert_refused(undecided, "rows is empty").await;
+    cluster
+        .run(lookup(&text("in"), &text("rows").starts_empty()))
+        .await;
+    assert_eq!(cluster.shown("out").await, "a=none");
+}
+
+#[tokio::test]
+async fn a_running_app_commits_no_old_event_that_comes_before_its_table() {
+    for has_row in [false, true] {
+        let cluster = Cluster::new(2).await;
+        cluster.create("rows", 2).await;
+        let mut instance = cluster.start(lookup(&text("in"), &text("rows"))).await;
+        until(&mut instance, runs(2)).await;
+        if has_row {
+            cluster.send_to("rows", "a", "row", at("10:00")).await;
+            until(&mut instance, |status| status.summary.records > 0).await;
+        }
+        cluster.send_to("in", "a", "event", at("09:00")).await;
+        let error = in_time(instance.wait()).await.unwrap_err().to_string();
+        assert!(error.contains("`Topic::load_first`"), "{error}");
+        assert_eq!(cluster.shown("out").await, "");
+
+        cluster.send_to("rows", "a", "row", at("10:00")).await;
+        cluster
+            .run(lookup(&text("in"), &text("rows").load_first()))
+            .await;
+        assert_eq!(cluster.shown("out").await, "a=row");
+    }
+}
+
+#[tokio::test]
+async fn old_events_wait_for_a_table_without_a_limit_on_its_delay() {
     let cluster = Cluster::new(1).await;
     cluster.create("rows", 1).await;
+    cluster.send_to("in", "a", "event", at("10:00")).await;
+    let rows = text("rows").max_delay(Duration::MAX);
+    let mut instance = cluster.start(lookup(&text("in"), &rows)).await;
+    until(&mut instance, |status| status.summary.records > 0).await;
+    cluster.send_to("rows", "a", "row", at("09:00")).await;
+    cluster.send_to("rows", "a", "later", at("11:00")).await;
+    cluster.await_output("a=row").await;
+}
+
+#[tokio::test]
+async fn live_events_may_find_an_empty_table_and_its_first_row_brings_a_note() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    let now = Time::from_millis(jiff::Timestamp::now().as_millisecond());
     let mut instance = cluster.start(lookup(&text("in"), &text("rows"))).await;
     until(&mut instance, runs(1)).await;
-    cluster.send_to("rows", "a", "row", at("10:00")).await;
-    cluster.send_to("in", "a", "event", at("09:00")).await;
+    cluster.send_to("in", "a", "event", now).await;
+    cluster.await_output("a=none").await;
+
+    cluster.send_to("rows", "a", "row", now + seconds(2)).await;
     let is_described = async || {
         let described = attempt(&cluster, "app describe app").await.json.unwrap();
         described.contains("`Topic::load_first`")
     };
     highwater_kit::until("the note", is_described).await;
+    instance.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_app_that_has_passed_the_check_starts_again_after_any_pause() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    cluster.send_to("in", "a", "event", at("09:00")).await;
+    let rows = text("rows").starts_empty();
+    cluster.catch_up(lookup(&text("in"), &rows)).await;
+
+    cluster.send_to("in", "b", "event", at("09:30")).await;
+    cluster.send_to("rows", "b", "row", at("10:00")).await;
+    cluster.run(lookup(&text("in"), &text("rows"))).await;
+    assert_eq!(cluster.shown("out").await, "a=none b=none");
 }
