@@ -133,10 +133,9 @@ async fn the_newest_row_wins_in_a_table_that_is_loaded_first_and_has_keys_in_two
     let app = app();
     let rows = app.table(&text("rows").load_first());
     let lasting = rows.expire_after(minutes(24 * 60));
+    let events = app.stream(&text("in"));
     for (table, output) in [(&rows, "out"), (&lasting, "lasting")] {
-        let found = app
-            .stream(&text("in"))
-            .with_table(table, |_, row| row.cloned());
+        let found = events.with_table(table, |_, row| row.cloned());
         found.named(output).to(&text(output));
     }
     cluster.run(app).await;

@@ -102,7 +102,7 @@ async fn state_of_version_1_is_read() {
 fn looking_up() -> App {
     let app = app();
     let events = app.stream(&text("in")).key_by(String::clone);
-    let rows = app.table(&text("rows").repartition());
+    let rows = app.table(&text("rows").repartition().starts_empty());
     let found = events.with_table(&rows, |_, row| row.cloned());
     found.to(&text("out"));
     app
