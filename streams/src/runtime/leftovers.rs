@@ -56,7 +56,7 @@ async fn check_rollback(instance: &Instance, old: &stored::Plan, new: &stored::P
     Err(Error::Invalid(format!(
         "an upgrade has replaced this program by one with other stateful operators ({}), which \
          would miss events while this one runs. Start the later program instead. To roll back, \
-         stop all instances first",
+         stop all instances first. A killed instance counts until its session times out",
         changed.join(", ")
     )))
 }

@@ -116,7 +116,10 @@ impl Takeover<'_> {
             return Ok(None);
         }
         instance.board().takeover = None;
-        backfill::clean_up(instance).await;
+        // The topics of an interrupted backfill show which of its results are written already.
+        if draft.backfill.is_some() || draft.stored.incomplete.is_empty() {
+            backfill::clean_up(instance).await;
+        }
         Ok(Some(draft.deploy(instance, survey, self.is_start).await?))
     }
 

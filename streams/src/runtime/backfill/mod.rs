@@ -160,8 +160,8 @@ pub(super) async fn delete_unfinished_topics(
 pub(super) async fn clean_up(instance: &Instance) {
     if let Err(error) = offsets::delete_all_topics(instance).await {
         let message = format!(
-            "cannot delete the topics of a finished backfill: {error}. The next change of the \
-             topology tries again"
+            "cannot delete the topics of a finished backfill: {error}. The next backfill tries \
+             again"
         );
         instance.warn("backfill", message);
     }

@@ -136,10 +136,13 @@ async fn an_interrupted_backfill_that_cannot_go_on_repeats_its_results_only_when
         send_numbers(&cluster.producer, number..number + 1).await;
     }
     cluster.create("each", 2).await;
-    let first = app();
-    let numbers = first.stream(&Topic::<u64, u64>::json("in"));
-    numbers.to(&Topic::json("out"));
-    cluster.run(first).await;
+    let first = || {
+        let app = app();
+        let numbers = app.stream(&Topic::<u64, u64>::json("in"));
+        numbers.count().to(&Topic::json("out"));
+        app
+    };
+    cluster.run(first()).await;
 
     let mut bad = cluster.start(program(false)).await;
     let has_written = async || !cluster.records("each").await.is_empty();
@@ -149,6 +152,8 @@ async fn an_interrupted_backfill_that_cannot_go_on_repeats_its_results_only_when
 
     let admin = cluster.client.admin();
     admin.add_partitions("in", 3).await.unwrap();
+    // The old program changes its topology for the new partition, and must keep that progress.
+    cluster.run(first()).await;
     cluster.assert_refused(program(true), "a second time").await;
     assert_eq!(cluster.records("each").await.len(), 1);
     let remedy = "topic delete --override-owner app-backfill.offsets-state";
