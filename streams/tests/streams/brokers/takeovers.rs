@@ -209,7 +209,8 @@ async fn a_takeover_waits_for_a_slow_operator_behind_a_repartition_topic_that_go
     let mut old = cluster.start(program(true)).await;
     until(&mut old, runs(6)).await;
     send_numbers(&cluster.producer, 0..NUMBERS).await;
-    until(&mut old, |status| status.summary.records > 0).await;
+    // The operator keeps the lock while it waits. Its worker may not have reported any record yet.
+    until(&mut old, |_| held.try_lock().is_err()).await;
     let mut new = cluster.start(program(false)).await;
     let is_requested = async || cluster.table("app-plan").await.contains_key("takeover");
     highwater_kit::until("the request for the takeover", is_requested).await;
