@@ -17,6 +17,17 @@ use highwater_commands::tls_options::TlsOptions;
 #[derive(Debug, Parser)]
 #[command(name = "highwater", version, max_term_width = 110)]
 #[command(disable_help_flag = true, infer_subcommands = false)]
+#[command(after_help = "\
+The global options work before and after any command. For the options and examples of one command, \
+run `highwater COMMAND --help`.
+
+Examples:
+  # Start a local broker
+  highwater dev
+  # In a second terminal, create a topic, write a record and read it back
+  highwater topic create greetings
+  echo hello | highwater produce greetings
+  highwater consume greetings -e")]
 pub(crate) struct Arguments {
     /// The options of every command.
     #[command(flatten)]
@@ -30,8 +41,7 @@ pub(crate) struct Arguments {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// Bootstrap brokers, separated by commas [default: those
-    /// of the profile, or 127.0.0.1:7410]
+    /// Bootstrap brokers, separated by commas [default: the profile's brokers, or 127.0.0.1:7410]
     #[arg(
         short,
         long,
@@ -42,8 +52,7 @@ pub(crate) struct Global {
     )]
     pub(crate) brokers: Vec<Addresses>,
 
-    /// Profile with the default connection settings; '' for none [default:
-    /// the one in use]
+    /// Profile to read connection settings from; '' for none [default: the current profile]
     #[arg(
         long,
         global = true,
@@ -53,8 +62,8 @@ pub(crate) struct Global {
     )]
     pub(crate) profile: Option<String>,
 
-    /// Output format: tables and text for people, JSON for programs; records also as CSV or
-    /// TSV
+    /// Output format: text for people, JSON for programs. `produce` and `consume` also support CSV
+    /// and TSV
     #[arg(long, global = true, value_name = "FORM", default_value = "text")]
     pub(crate) format: Format,
 
@@ -77,7 +86,7 @@ pub(crate) struct Global {
     #[command(flatten)]
     pub(crate) login: LoginOptions,
 
-    /// Act as an administrator through the socket in this data directory of a running broker
+    /// Connect as an administrator through the socket in the data directory of a running broker
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) local: Option<PathBuf>,
 
@@ -119,23 +128,23 @@ impl Global {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a broker on this machine, to try things and to develop against
+    /// Start a local broker for development and experiments
     Dev(dev::Options),
-    /// Send records: the lines of stdin or of a file
+    /// Send records to a topic from stdin or a file
     Produce(produce::Options),
-    /// Print records
+    /// Print the records of a topic
     Consume(consume::Options),
-    /// Run a command for each record of a queue; show and replay dead letters
+    /// Run a command for each job in a queue, and manage dead letters
     #[command(subcommand)]
     Queue(queue::Command),
     /// The commands that administer a cluster.
     #[command(flatten)]
     Administer(Box<highwater_commands::Command>),
-    /// Print a script that completes commands, options and topics in the shell
+    /// Print a shell script that completes commands, options and topic names
     Completion(completion::Options),
-    /// Print the manual page, or write those of all commands
+    /// Print the main man page, or write the man pages of all commands
     Man(man::Options),
-    /// Benchmark this machine, and a broker on it
+    /// Benchmark this machine or a cluster
     #[command(subcommand)]
     Bench(bench::Command),
 }

@@ -215,10 +215,10 @@ impl Judge {
             Ok(_) => {
                 let seconds = now.saturating_duration_since(self.well_at).as_secs();
                 format!(
-                    "{addresses} answers, but did not acknowledge anything for {seconds} s; {with}"
+                    "{addresses} responds, but did not acknowledge anything for {seconds} s; {with}"
                 )
             }
-            Err(problem) => format!("no broker answers at {addresses} ({problem}); {with}"),
+            Err(problem) => format!("no broker responds at {addresses} ({problem}); {with}"),
         };
         self.told_since = Some(self.well_at);
         Some(news)
@@ -264,7 +264,7 @@ mod tests {
         assert!(judge.wants_to_know(after(start, 2)));
         assert_eq!(
             judge.hear(&owed, refused(), "h:1", after(start, 2)),
-            Some("no broker answers at h:1 (Connection refused); waiting with 3 records".into())
+            Some("no broker responds at h:1 (Connection refused); waiting with 3 records".into())
         );
         assert!(!judge.wants_to_know(after(start, 3)));
         assert!(judge.wants_to_know(after(start, 4)));
@@ -286,7 +286,7 @@ mod tests {
         assert_eq!(judge.hear(&quiet, Ok(None), "h:1", after(start, 2)), None);
         assert_eq!(
             judge.hear(&quiet, refused(), "h:1", after(start, 4)),
-            Some("no broker answers at h:1 (Connection refused); waiting".into())
+            Some("no broker responds at h:1 (Connection refused); waiting".into())
         );
         assert_eq!(
             judge.hear(&quiet, Ok(None), "h:1", after(start, 6)),
@@ -316,7 +316,7 @@ mod tests {
         assert_eq!(
             judge.hear(&owed, Ok(None), "h:1", after(start, 2)),
             Some(
-                "h:1 answers, but did not acknowledge anything for 2 s; waiting with 1 record"
+                "h:1 responds, but did not acknowledge anything for 2 s; waiting with 1 record"
                     .into()
             )
         );

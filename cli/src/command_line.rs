@@ -5,6 +5,7 @@
 
 mod environment;
 mod foreign_words;
+mod global_options;
 
 use std::ffi::OsString;
 
@@ -22,7 +23,21 @@ pub(crate) fn read() -> ArgMatches {
     let words: Vec<OsString> = std::env::args_os().collect();
     let notes = environment::misspelt(&command).chain(host_after_help(&command, &words));
     notes.for_each(|note| tell(&format!("{note}\n")));
-    parse(&environment::without_empty(command), words).unwrap_or_else(|error| error.exit())
+    let command = environment::without_empty(command);
+    let parsed = match parse(&command, words.clone()) {
+        Err(error) if is_help(&error) => {
+            parse(&global_options::hide_in_subcommands(command), words)
+        }
+        parsed => parsed,
+    };
+    parsed.unwrap_or_else(|error| error.exit())
+}
+
+fn is_help(error: &Error) -> bool {
+    matches!(
+        error.kind(),
+        ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+    )
 }
 
 /// The note for `-h HOST`, as redis-cli and psql have it.

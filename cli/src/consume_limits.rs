@@ -22,6 +22,8 @@ struct Range {
     from: u64,
     /// First offset that is not wanted any more; none: all to come.
     end: Option<u64>,
+    /// The most records between the two.
+    records: Option<u64>,
     /// Whether more records are expected from it.
     is_open: bool,
 }
@@ -35,7 +37,13 @@ impl ConsumeLimits {
             let from = position.offset.max(position.held.start);
             let end = until_end.then_some(position.held.end);
             let is_open = end.is_none_or(|end| from < end);
-            Range { from, end, is_open }
+            let records = end.map(|end| position.losses.records_in(from..end));
+            Range {
+                from,
+                end,
+                records,
+                is_open,
+            }
         };
         let mut partitions = Vec::new();
         for position in positions {
@@ -70,8 +78,7 @@ impl ConsumeLimits {
             .iter()
             .flatten()
             .try_fold(0_u64, |held, range| {
-                let end = range.end?;
-                Some(held.saturating_add(end.saturating_sub(range.from)))
+                Some(held.saturating_add(range.records?))
             });
         match (self.remaining, held) {
             (Some(remaining), Some(held)) => Some(remaining.min(held)),
@@ -155,6 +162,7 @@ mod tests {
         Position {
             partition,
             held: HeldOffsets { start: 0, end },
+            losses: highwater_client::Losses::default(),
             offset,
         }
     }

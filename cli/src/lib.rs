@@ -11,7 +11,6 @@ mod consume_limits;
 mod early_timestamps;
 mod input;
 mod key_table;
-mod last_records;
 mod queue_backlog;
 
 use std::process::ExitCode;
@@ -25,6 +24,11 @@ use tracing_subscriber::EnvFilter;
 
 use arguments::{Arguments, Command};
 use command::{bench, completion, consume, dev, man, produce, queue};
+
+/// The commands and options of the program, from which their reference is generated.
+pub fn definition() -> clap::Command {
+    Arguments::command()
+}
 
 /// Runs the command that the arguments of the process name.
 pub fn main() -> ExitCode {

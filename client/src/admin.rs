@@ -67,6 +67,8 @@ impl std::fmt::Debug for Admin {
 
 mod access;
 #[cfg(feature = "tools")]
+mod bounds;
+#[cfg(feature = "tools")]
 mod broker_config;
 #[cfg(feature = "tools")]
 mod clock;
@@ -77,6 +79,8 @@ mod dead_letters;
 mod group;
 mod health;
 mod leadership;
+#[cfg(feature = "tools")]
+mod many_topics;
 #[cfg(feature = "tools")]
 mod moves;
 pub mod question;
@@ -101,6 +105,8 @@ mod transactions;
 mod upkeep;
 
 pub use access::NewUser;
+#[cfg(feature = "tools")]
+pub use bounds::Bounds;
 #[cfg(feature = "tools")]
 pub use broker_config::BrokerConfigValue;
 #[cfg(feature = "tools")]

@@ -21,7 +21,7 @@ impl Answer {
     /// The answer with the type that [`attempt`] erased.
     pub(crate) fn take<T: 'static>(self) -> T {
         let answer = self.0.downcast();
-        *answer.expect("a retry loop returns the answer of its own call")
+        *answer.expect("a retry loop returns the response of its own call")
     }
 }
 

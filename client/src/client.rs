@@ -188,6 +188,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Makes calls through `shortcut` where it offers a way. A client with credentials does not use
+    /// it, because a login belongs to a connection.
+    #[cfg(feature = "tools")]
+    pub fn shortcut(mut self, shortcut: Arc<dyn crate::Shortcut>) -> Self {
+        self.settings.shortcut = Some(shortcut);
+        self
+    }
+
     /// Connects; see [`Client::connect`].
     ///
     /// # Errors

@@ -32,6 +32,7 @@ use crate::line::Line;
 use crate::metadata::{Leader, Metadata};
 use crate::monitor::Monitor;
 use crate::retry::Backoff;
+use crate::shortcut::Shortcut;
 use crate::tls::{Tls, TlsProblem};
 use crate::watch::Watches;
 
@@ -42,6 +43,7 @@ pub(crate) struct Settings {
     pub(crate) request_timeout: Duration,
     pub(crate) backoff: Backoff,
     pub(crate) connector: Option<Connector>,
+    pub(crate) shortcut: Option<Arc<dyn Shortcut>>,
     pub(crate) tls: Option<Tls>,
     pub(crate) client_id: Option<HeaderValue>,
     pub(crate) credentials: Option<Credentials>,
@@ -54,6 +56,7 @@ impl Default for Settings {
             request_timeout: Duration::from_secs(30),
             backoff: Backoff::default(),
             connector: None,
+            shortcut: None,
             tls: None,
             client_id: None,
             credentials: None,
@@ -200,6 +203,7 @@ impl Cluster {
         Line::new(address, channel, self.settings.request_timeout, monitor)
             .with_credentials(self.settings.credentials.clone())
             .with_client_id(self.settings.client_id.clone())
+            .with_shortcut(self.settings.shortcut.clone())
     }
 
     fn endpoint(&self, address: &str, tls: Option<&Tls>) -> Result<Endpoint, Error> {
@@ -257,7 +261,7 @@ impl Cluster {
         *replaced_since = None;
         drop(replaced_since);
         tracing::warn!(
-            "this client's cluster no longer answers; switching to the cluster that does"
+            "this client's cluster no longer responds; switching to the cluster that does"
         );
         let mut metadata = self
             .metadata

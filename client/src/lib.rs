@@ -92,6 +92,11 @@ mod retry;
 mod rpc;
 #[cfg(feature = "schemas")]
 pub mod schemas;
+#[cfg_attr(
+    not(feature = "tools"),
+    allow(unreachable_pub, reason = "only `tools` exports it")
+)]
+mod shortcut;
 mod tls;
 mod transaction;
 mod watch;
@@ -103,8 +108,9 @@ pub use admin::{
 };
 #[cfg(feature = "tools")]
 pub use admin::{
-    BrokerConfigValue, ClientConnection, CoordinatedGroups, GROUPS_TOPIC, Leaderships, Moves,
-    Reassignment, Restore, ScrubReport, SlowOperation, StopCheck, merge_topic_views, question,
+    Bounds, BrokerConfigValue, ClientConnection, CoordinatedGroups, GROUPS_TOPIC, Leaderships,
+    Moves, Reassignment, Restore, ScrubReport, SlowOperation, StopCheck, merge_topic_views,
+    question,
 };
 pub use client::{Client, ClientBuilder};
 pub use consumer::{
@@ -133,6 +139,9 @@ pub use highwater_proto::description::{
     RemoteDescription, ReplicaDescription, ReplicaState, TopicDescription, TransactionDescription,
     TransactionOwner, TransactionState,
 };
+pub use highwater_proto::loss::{Loss, LossCause, Losses};
+#[cfg(feature = "tools")]
+pub use highwater_proto::v1::ConfigDetail;
 pub use highwater_proto::{ApiError, FindingReason, Offset, Reason, TopicId, TopicPartition};
 #[cfg(feature = "tools")]
 pub use highwater_proto::{election, lag, queue::DEAD_LETTER_PREFIX, whole_name_pattern};
@@ -150,6 +159,8 @@ pub use recovery::{
     InterruptedTransaction, OfflinePartition, OtherReplica, RemainingReplica, SilentBroker,
     TransactionFate,
 };
+#[cfg(feature = "tools")]
+pub use shortcut::{DirectCall, Shortcut};
 pub use tls::{Tls, TlsProblem};
 pub use transaction::{Isolation, OffsetCommit, Transaction, TransactionalProducer};
 

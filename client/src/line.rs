@@ -26,6 +26,7 @@ use crate::cluster::{LASTING_CALLS, root_cause};
 use crate::credentials::Credentials;
 use crate::login::Login;
 use crate::monitor::{Monitor, if_slow};
+use crate::shortcut::Shortcut;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -41,6 +42,7 @@ pub(crate) struct Line {
     channel: Channel,
     login: Option<Arc<Login>>,
     client_id: Option<HeaderValue>,
+    shortcut: Option<Arc<dyn Shortcut>>,
     /// The timeout for opening a stream. Other calls carry their own timeout.
     opening_limit: Duration,
     monitor: Arc<Monitor>,
@@ -58,6 +60,7 @@ impl Line {
             channel,
             login: None,
             client_id: None,
+            shortcut: None,
             opening_limit,
             monitor,
         }
@@ -72,6 +75,11 @@ impl Line {
     /// Names the client in each call.
     pub(crate) fn with_client_id(self, client_id: Option<HeaderValue>) -> Self {
         Self { client_id, ..self }
+    }
+
+    /// Bypasses the channel for the calls that `shortcut` accepts.
+    pub(crate) fn with_shortcut(self, shortcut: Option<Arc<dyn Shortcut>>) -> Self {
+        Self { shortcut, ..self }
     }
 
     /// The broker's address.
@@ -99,12 +107,14 @@ impl Service<Request<Body>> for Line {
         let over_at = Instant::now() + limit;
         let (channel, login) = (self.channel.clone(), self.login.clone());
         let address = self.address.clone();
+        let direct_call = self.shortcut.as_ref().and_then(|it| it.to(&address));
         let monitor = Arc::clone(&self.monitor);
         Box::pin(async move {
             let answer = async {
-                match login {
-                    Some(login) => Box::pin(login.call(channel, request)).await,
-                    None => Ok(channel.oneshot(request).await?),
+                match (login, direct_call) {
+                    (Some(login), _) => Box::pin(login.call(channel, request)).await,
+                    (None, Some(call)) => Ok(call(request).await?),
+                    (None, None) => Ok(channel.oneshot(request).await?),
                 }
             };
             let answer = if_slow(answer, || {
@@ -120,7 +130,7 @@ impl Service<Request<Body>> for Line {
                     return Err(error);
                 }
                 _ => {
-                    monitor.broker_failed(&address, "it did not answer in time");
+                    monitor.broker_failed(&address, "it did not respond in time");
                     return Err(over(&address, limit).into_status().into());
                 }
             };
@@ -184,7 +194,7 @@ impl hyper::body::Body for Limited {
 pub(crate) fn over(address: &str, limit: Duration) -> ApiError {
     let seconds = limit.as_secs_f64();
     let problem = format!(
-        "the broker at {address} has not answered within {seconds:.1} s; the request may still be \
+        "the broker at {address} has not responded within {seconds:.1} s; the request may still be \
          carried out"
     );
     ApiError::new(Reason::RequestTimedOut, problem)

@@ -170,7 +170,7 @@ impl Metadata {
         }
         let problem = format!(
             "the broker at {address} belongs to cluster {}, and this client to cluster {}: the \
-             client ignores it until its own cluster has not answered for some seconds",
+             client ignores it until its own cluster has not responded for some seconds",
             name_of(theirs),
             name_of(ours)
         );

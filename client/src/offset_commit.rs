@@ -16,7 +16,7 @@ impl Cluster {
         &self,
         group: &str,
         partitions: Vec<v1::TopicPartition>,
-    ) -> Result<Vec<v1::CommittedOffset>, Error> {
+    ) -> Result<v1::FetchOffsetsResponse, Error> {
         let request = &v1::FetchOffsetsRequest {
             group_id: group.to_owned(),
             partitions,
@@ -26,13 +26,14 @@ impl Cluster {
             let mut client =
                 GroupsServiceClient::new(line).max_decoding_message_size(MAX_RESPONSE_BYTES);
             let answer = client.fetch_offsets(self.request(request.clone())).await?;
-            let offsets = answer.into_inner().offsets;
-            let mut errors = offsets
+            let answer = answer.into_inner();
+            let mut errors = answer
+                .offsets
                 .iter()
                 .filter_map(|offset| offset.error.clone())
                 .map(ApiError::from);
             let unstable = errors.find(|error| error.reason == Reason::UnstableOffsetCommit);
-            unstable.map_or(Ok(offsets), Err)
+            unstable.map_or(Ok(answer), Err)
         };
         self.ask_coordinator(group, Repeat::Safe, self.settings.request_timeout, call)
             .await

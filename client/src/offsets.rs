@@ -3,6 +3,8 @@
 use std::future::Future;
 use std::time::Instant;
 
+use highwater_proto::loss::Losses;
+use highwater_proto::wire::Wire as _;
 use highwater_proto::{ApiError, Offset, Reason, boxed, v1};
 use v1::offset_spec::Spec;
 
@@ -105,12 +107,26 @@ pub(crate) async fn end_of_older(
 }
 
 fn no_offset() -> Error {
-    let problem = "the broker answered without an offset";
+    let problem = "the broker responded without an offset";
     Error::Api(ApiError::new(Reason::UnknownServerError, problem))
 }
 
+/// The end of a partition, and the offsets that it has skipped.
+pub(crate) async fn end_and_losses(
+    cluster: &Cluster,
+    topic: &str,
+    partition: u32,
+    isolation: Isolation,
+) -> Result<(Offset, Losses), Error> {
+    let spec = Spec::Latest(v1::LatestOffset {});
+    let listed = ask_leader(cluster, topic, partition, spec, isolation).await?;
+    let end = Offset(listed.offset.ok_or_else(no_offset)?);
+    let losses = Losses::decode(listed.losses)
+        .map_err(|problem| ApiError::new(Reason::UnknownServerError, problem))?;
+    Ok((end, losses))
+}
+
 /// Asks the partition's leader; `None` when there is no such offset.
-#[boxed]
 async fn list(
     cluster: &Cluster,
     topic: &str,
@@ -118,6 +134,21 @@ async fn list(
     spec: Spec,
     isolation: Isolation,
 ) -> Result<Option<FoundOffset>, Error> {
+    let listed = ask_leader(cluster, topic, partition, spec, isolation).await?;
+    Ok(listed.offset.map(|offset| FoundOffset {
+        offset: Offset(offset),
+        timestamp_ms: Some(listed.timestamp_ms).filter(|time| *time >= 0),
+    }))
+}
+
+#[boxed]
+async fn ask_leader(
+    cluster: &Cluster,
+    topic: &str,
+    partition: u32,
+    spec: Spec,
+    isolation: Isolation,
+) -> Result<v1::ListedOffset, Error> {
     at_leader(cluster, topic, partition, |channel| {
         ask(cluster, channel, topic, partition, spec, isolation)
     })
@@ -200,7 +231,7 @@ fn leader(cluster: &Cluster, topic: &str, partition: u32) -> Result<Line, ApiErr
         .map_err(|error| ApiError::new(Reason::BrokerNotAvailable, error.to_string()))
 }
 
-/// Asks once. `None` when there is no such offset.
+/// Asks once.
 async fn ask(
     cluster: &Cluster,
     channel: Line,
@@ -208,7 +239,7 @@ async fn ask(
     partition: u32,
     spec: Spec,
     isolation: Isolation,
-) -> Result<Option<FoundOffset>, ApiError> {
+) -> Result<v1::ListedOffset, ApiError> {
     let metadata = cluster.metadata();
     let known = metadata.topic(topic);
     let known = known.ok_or_else(|| unknown(topic, partition))?;
@@ -230,10 +261,7 @@ async fn ask(
     if let Some(error) = listed.error {
         return Err(error.into());
     }
-    Ok(listed.offset.map(|offset| FoundOffset {
-        offset: Offset(offset),
-        timestamp_ms: Some(listed.timestamp_ms).filter(|time| *time >= 0),
-    }))
+    Ok(listed)
 }
 
 fn unknown(topic: &str, partition: u32) -> ApiError {

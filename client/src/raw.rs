@@ -18,6 +18,7 @@ use crate::{Client, Error};
 #[derive(Clone)]
 pub struct RawClient {
     cluster: Arc<Cluster>,
+    override_owner: bool,
 }
 
 impl RawClient {
@@ -25,7 +26,15 @@ impl RawClient {
     pub fn new(client: &Client) -> Self {
         Self {
             cluster: Arc::clone(&client.cluster),
+            override_owner: false,
         }
+    }
+
+    /// Lets [`produce`](Self::produce) also write to topics that have the config `owner`.
+    #[must_use]
+    pub fn override_owner(mut self) -> Self {
+        self.override_owner = true;
+        self
     }
 
     /// Fails if the broker refuses to let this client read the topic. Any other outcome passes.
@@ -39,6 +48,7 @@ impl RawClient {
         let from = crate::groups::named(topic, partition);
         let raw = Self {
             cluster: Arc::clone(cluster),
+            override_owner: false,
         };
         // The permission is checked before the offset, so no records have to be read.
         let beyond_end = Offset(i64::MAX.cast_unsigned());
@@ -64,6 +74,7 @@ impl RawClient {
         let message = v1::ProduceRequest {
             allow_gaps: highwater_proto::batch::BatchHeader::parse(&batch)
                 .is_ok_and(|it| !it.is_dense()),
+            override_owner: self.override_owner,
             ..request(to, batch)
         };
         self.append(to, &message).await
@@ -158,6 +169,6 @@ fn request(to: &v1::TopicPartition, batch: Bytes) -> v1::ProduceRequest {
 }
 
 fn no_answer() -> ApiError {
-    let problem = "the broker answered nothing for the partition";
+    let problem = "the broker returned nothing for the partition";
     ApiError::new(Reason::UnknownServerError, problem)
 }

@@ -103,7 +103,6 @@ pub struct OtherReplica {
     /// The offset after its last record; `None` if that is known only after a restart.
     pub log_end_offset: Option<u64>,
     /// Whether it was stopped for a rebuild. If it has failed, it can be kept once it is repaired.
-    /// Any other would vote again then, so it is chosen first.
     pub is_stopped: bool,
 }
 
@@ -383,7 +382,9 @@ fn transactions(kept: Candidate<'_>) -> Vec<InterruptedTransaction> {
 }
 
 fn unused(all: &[Candidate<'_>], kept: u64) -> Vec<OtherReplica> {
-    let others = all.iter().filter(|it| it.state.replica_id != kept);
+    let others = all
+        .iter()
+        .filter(|it| it.state.replica_id != kept && it.kind != Kind::Repaired);
     let described =
         others.map(|it| OtherReplica::new(it.broker, it.state, it.kind == Kind::Replaced));
     described.collect()

@@ -202,10 +202,10 @@ pub enum TlsProblem {
     #[error("the broker requires TLS, and the client connected without it")]
     Needed,
     /// The broker does not speak TLS.
-    #[error("the broker answered without TLS")]
+    #[error("the broker responded without TLS")]
     NotSpoken,
     /// The broker's certificate is not signed by an authority that the client trusts.
-    #[error("the broker's certificate is not signed by a trusted authority")]
+    #[error("the broker's certificate is not signed by a trusted CA")]
     Untrusted,
     /// The broker's certificate has expired.
     #[error("the broker's certificate has expired")]

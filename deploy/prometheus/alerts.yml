@@ -16,7 +16,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "Broker {{ $labels.instance }} does not answer"
+          summary: "Broker {{ $labels.instance }} does not respond"
           description: "Its process may be gone: see its log, and /livez."
 
       - alert: HighwaterBrokerNotReady
@@ -38,7 +38,7 @@ groups:
         expr: highwater_failed_logs > 0 or highwater_damaged_logs > 0 or highwater_partitions{state="failed"} > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} logs of {{ $labels.instance }} failed or are damaged"
+          summary: "{{ $value }} logs of {{ $labels.instance }} failed or are corrupt"
           description: "Those partitions take no records. `highwater cluster health` says which they are and what to do."
 
       - alert: HighwaterDamageNotRepaired
@@ -46,7 +46,7 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value }} ranges of stored data on {{ $labels.instance }} are damaged"
+          summary: "{{ $value }} ranges of stored data on {{ $labels.instance }} are corrupt"
           description: "They could not be fetched from other replicas. `highwater cluster health` says why, and what to do."
 
       - alert: HighwaterObjectStorageFails
@@ -62,7 +62,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "The newest exact point of the backup is {{ $value | humanizeDuration }} old"
+          summary: "The newest consistent restore point is {{ $value | humanizeDuration }} old"
           description: "A restore would lack what came later. `highwater cluster health` says why."
 
       # Each broker reports on the whole cluster, so one remaining broker is enough.
@@ -190,7 +190,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} turns requests away: a limit is used up"
-          description: "See request memory and mailboxes on the dashboard. The answers name the limit."
+          description: "See request memory and mailboxes on the dashboard. The responses name the limit."
 
       - alert: HighwaterMemoryBudgetIsUsedUp
         expr: highwater_request_memory_bytes / highwater_request_memory_limit_bytes > 0.9

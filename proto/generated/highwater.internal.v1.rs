@@ -188,6 +188,9 @@ pub struct TopicRestore {
     /// Not empty: the topic gets only what was uploaded after the point. One for each partition. Needs feature level 10.
     #[prost(message, repeated, tag = "8")]
     pub later: ::prost::alloc::vec::Vec<LaterChunks>,
+    /// When the restore was begun, in milliseconds since the Unix epoch. It decides the offset at which the partitions continue. Absent: they skip no offsets. Needs feature level 10.
+    #[prost(int64, optional, tag = "9")]
+    pub started_ms: ::core::option::Option<i64>,
 }
 /// The chunks that a partition has uploaded after a point. They follow each other without a gap.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1035,6 +1038,9 @@ pub struct RestoreTopicCommand {
     /// As TopicRestore.later.
     #[prost(message, repeated, tag = "11")]
     pub later: ::prost::alloc::vec::Vec<LaterChunks>,
+    /// As TopicRestore.started_ms.
+    #[prost(int64, optional, tag = "12")]
+    pub started_ms: ::core::option::Option<i64>,
 }
 /// An object in the bucket: a chunk with frames of one partition, or a page that lists other objects.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3069,6 +3075,9 @@ pub struct CoordinatorSnapshot {
     /// The transactions and staged offsets, as the events that create them.
     #[prost(message, repeated, tag = "3")]
     pub transactions: ::prost::alloc::vec::Vec<CoordinatorEvent>,
+    /// A random number of the latest repair that gave up entries of its log; 0 if there was none.
+    #[prost(uint32, tag = "4")]
+    pub repair_id: u32,
 }
 /// A group.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3277,6 +3286,9 @@ pub struct PartitionSnapshot {
     /// Absent: it never had a queue. Needs version 4.
     #[prost(message, optional, tag = "18")]
     pub queues: ::core::option::Option<PartitionQueues>,
+    /// The offsets that it has skipped. No other part of the state depends on them, so a version that does not know them may drop them.
+    #[prost(message, repeated, tag = "19")]
+    pub losses: ::prost::alloc::vec::Vec<super::super::v1::Loss>,
 }
 /// What the bucket holds of a partition.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4635,6 +4647,9 @@ pub struct MeasuredLag {
     /// The first offset that the partition holds. Brokers of older versions leave it out.
     #[prost(uint64, tag = "3")]
     pub log_start_offset: u64,
+    /// How many offsets between the one asked about and the high watermark were skipped after a loss.
+    #[prost(uint64, tag = "4")]
+    pub skipped_offsets: u64,
 }
 /// A leader asks how far its followers have compacted their logs.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -635,6 +635,20 @@ pub struct Error {
     #[prost(uint64, optional, tag = "7")]
     pub retry_after_ms: ::core::option::Option<u64>,
 }
+/// Offsets that a partition has skipped because their records may be lost. They hold no records, and
+/// are never used again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loss {
+    /// The first one.
+    #[prost(uint64, tag = "1")]
+    pub start_offset: u64,
+    /// The offset after the last one, at which the partition continued.
+    #[prost(uint64, tag = "2")]
+    pub end_offset: u64,
+    /// Why they were skipped.
+    #[prost(enumeration = "LossCause", tag = "3")]
+    pub cause: i32,
+}
 /// When a produce request is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -704,6 +718,39 @@ impl Isolation {
             "ISOLATION_UNSPECIFIED" => Some(Self::Unspecified),
             "ISOLATION_UNCOMMITTED" => Some(Self::Uncommitted),
             "ISOLATION_COMMITTED" => Some(Self::Committed),
+            _ => None,
+        }
+    }
+}
+/// Why a partition has skipped offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum LossCause {
+    /// Same as LOSS_CAUSE_FAILURE.
+    Unspecified = 0,
+    /// This partition may have lost records, while others may have kept theirs.
+    Failure = 1,
+    /// The whole cluster went back to one exact backup snapshot, so its topics and groups fit together.
+    ClusterRestore = 2,
+}
+impl LossCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "LOSS_CAUSE_UNSPECIFIED",
+            Self::Failure => "LOSS_CAUSE_FAILURE",
+            Self::ClusterRestore => "LOSS_CAUSE_CLUSTER_RESTORE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "LOSS_CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+            "LOSS_CAUSE_FAILURE" => Some(Self::Failure),
+            "LOSS_CAUSE_CLUSTER_RESTORE" => Some(Self::ClusterRestore),
             _ => None,
         }
     }
@@ -962,6 +1009,10 @@ pub struct FetchOffsetsResponse {
     /// did not end within a second. A request that names one fails with UNSTABLE_OFFSET_COMMIT.
     #[prost(message, repeated, tag = "2")]
     pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Changes whenever a recovery or a repair may have undone commits of the group's coordinator.
+    /// 0 if none has. Only compare it for equality.
+    #[prost(uint64, tag = "3")]
+    pub loss_epoch: u64,
 }
 /// Deletes committed offsets.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3077,6 +3128,10 @@ pub struct PartitionDescription {
     /// Present if object storage holds some of its records.
     #[prost(message, optional, tag = "12")]
     pub remote: ::core::option::Option<RemoteDescription>,
+    /// Its losses, oldest first: those above the log start, and always the latest. The end of the
+    /// latest is the loss epoch.
+    #[prost(message, repeated, tag = "13")]
+    pub losses: ::prost::alloc::vec::Vec<Loss>,
 }
 /// What object storage holds of a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3162,6 +3217,26 @@ pub struct DescribeTopicResponse {
     /// Partitions, by number.
     #[prost(message, repeated, tag = "5")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionDescription>,
+}
+/// Asks about many topics.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeTopicsRequest {
+    /// At most 1,000 names.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// As in DescribeTopicRequest.
+    #[prost(bool, tag = "2")]
+    pub as_known_here: bool,
+    /// How much of the configs to return. A caller that may not read a topic's configs gets none.
+    #[prost(enumeration = "ConfigDetail", tag = "3")]
+    pub configs: i32,
+}
+/// Many topics in detail.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeTopicsResponse {
+    /// Each topic once, by name.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<DescribeTopicResponse>,
 }
 /// Asks to change configuration.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3384,6 +3459,43 @@ impl ReplicaStanding {
         }
     }
 }
+/// How much of a topic's configs to return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ConfigDetail {
+    /// Same as CONFIG_DETAIL_DOCUMENTED.
+    Unspecified = 0,
+    /// Every config with its documentation, which takes several KiB for each topic.
+    Documented = 1,
+    /// Every config, without its documentation.
+    Values = 2,
+    /// No configs.
+    Omitted = 3,
+}
+impl ConfigDetail {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "CONFIG_DETAIL_UNSPECIFIED",
+            Self::Documented => "CONFIG_DETAIL_DOCUMENTED",
+            Self::Values => "CONFIG_DETAIL_VALUES",
+            Self::Omitted => "CONFIG_DETAIL_OMITTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "CONFIG_DETAIL_UNSPECIFIED" => Some(Self::Unspecified),
+            "CONFIG_DETAIL_DOCUMENTED" => Some(Self::Documented),
+            "CONFIG_DETAIL_VALUES" => Some(Self::Values),
+            "CONFIG_DETAIL_OMITTED" => Some(Self::Omitted),
+            _ => None,
+        }
+    }
+}
 /// Generated server implementations.
 pub mod admin_service_server {
     #![allow(
@@ -3415,6 +3527,15 @@ pub mod admin_service_server {
             request: tonic::Request<super::DescribeTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        >;
+        /// Shows many topics as DescribeTopic does. Leaves out those that do not exist, and those that the
+        /// caller may not describe.
+        async fn describe_topics(
+            &self,
+            request: tonic::Request<super::DescribeTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTopicsResponse>,
             tonic::Status,
         >;
         /// Changes configuration.
@@ -3602,6 +3723,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeTopicSvc(inner);
+                        let codec = crate::rpc::SizedCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/highwater.v1.AdminService/DescribeTopics" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeTopicsSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeTopicsRequest>
+                    for DescribeTopicsSvc<T> {
+                        type Response = super::DescribeTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_topics(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeTopicsSvc(inner);
                         let codec = crate::rpc::SizedCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -4398,7 +4564,7 @@ pub mod offset_spec {
         /// The first offset that the partition holds.
         #[prost(message, tag = "1")]
         Earliest(super::EarliestOffset),
-        /// The high watermark: the offset of the next acknowledged record.
+        /// The end of the records that can be read, which depends on the request's `isolation`.
         #[prost(message, tag = "2")]
         Latest(super::LatestOffset),
         /// The first record whose timestamp is this or later, in milliseconds since the Unix epoch.
@@ -4416,7 +4582,7 @@ pub mod offset_spec {
 /// The first offset that the partition holds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EarliestOffset {}
-/// The high watermark.
+/// The high watermark, or the last stable offset with committed isolation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LatestOffset {}
 /// Asks for one offset.
@@ -4461,6 +4627,9 @@ pub struct ListedOffset {
     /// Term of the leader that answered.
     #[prost(uint64, tag = "5")]
     pub leader_epoch: u64,
+    /// The offsets that the partition has skipped, as in PartitionDescription. They are no part of a lag.
+    #[prost(message, repeated, tag = "6")]
+    pub losses: ::prost::alloc::vec::Vec<Loss>,
 }
 /// One answer per question, in order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -5500,6 +5669,9 @@ pub struct ReplicaState {
     /// still names. Only a recovery gives it a leader.
     #[prost(bool, tag = "17")]
     pub has_stale_voters: bool,
+    /// Whether `failure` only says that a repair has taken it out of its group. It can be kept as it is.
+    #[prost(bool, tag = "18")]
+    pub is_repaired: bool,
 }
 /// Recovers a partition.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5527,6 +5699,25 @@ pub struct RecoverPartitionRequest {
 /// The recovery is decided.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecoverPartitionResponse {}
+/// Skips offsets of a partition.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipOffsetsRequest {
+    /// Which.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// The offset at which its log ends.
+    #[prost(uint64, tag = "2")]
+    pub start_offset: u64,
+    /// The offset at which it continues: at most 4 * 10^12 further, and at most 2^52.
+    #[prost(uint64, tag = "3")]
+    pub end_offset: u64,
+    /// Do it even if the topic has the config `owner`; otherwise that fails with POLICY_VIOLATION.
+    #[prost(bool, tag = "4")]
+    pub override_owner: bool,
+}
+/// The offsets are skipped.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SkipOffsetsResponse {}
 /// How a transaction ends in a recovered partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -78,6 +78,8 @@ pub mod admin_service {
         rpc::Unary::new("/highwater.v1.AdminService/CreateTopic");
     pub static DESCRIBE_TOPIC: rpc::Unary<super::DescribeTopicRequest, super::DescribeTopicResponse> =
         rpc::Unary::new("/highwater.v1.AdminService/DescribeTopic");
+    pub static DESCRIBE_TOPICS: rpc::Unary<super::DescribeTopicsRequest, super::DescribeTopicsResponse> =
+        rpc::Unary::new("/highwater.v1.AdminService/DescribeTopics");
     pub static ALTER_TOPIC: rpc::Unary<super::AlterTopicRequest, super::AlterTopicResponse> =
         rpc::Unary::new("/highwater.v1.AdminService/AlterTopic");
     pub static DELETE_TOPIC: rpc::Unary<super::DeleteTopicRequest, super::DeleteTopicResponse> =
@@ -110,6 +112,12 @@ pub mod admin_service_client {
             request: impl tonic::IntoRequest<super::DescribeTopicRequest>,
         ) -> rpc::Call<'_, super::DescribeTopicResponse> {
             self.0.unary(&super::admin_service::DESCRIBE_TOPIC, request.into_request())
+        }
+        pub fn describe_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeTopicsRequest>,
+        ) -> rpc::Call<'_, super::DescribeTopicsResponse> {
+            self.0.unary(&super::admin_service::DESCRIBE_TOPICS, request.into_request())
         }
         pub fn alter_topic(
             &mut self,
@@ -617,6 +625,8 @@ pub mod recovery_service {
         rpc::Unary::new("/highwater.v1.RecoveryService/DescribeLeaderless");
     pub static RECOVER_PARTITION: rpc::Unary<super::RecoverPartitionRequest, super::RecoverPartitionResponse> =
         rpc::Unary::new("/highwater.v1.RecoveryService/RecoverPartition");
+    pub static SKIP_OFFSETS: rpc::Unary<super::SkipOffsetsRequest, super::SkipOffsetsResponse> =
+        rpc::Unary::new("/highwater.v1.RecoveryService/SkipOffsets");
 }
 pub mod recovery_service_client {
     use crate::rpc;
@@ -641,6 +651,12 @@ pub mod recovery_service_client {
             request: impl tonic::IntoRequest<super::RecoverPartitionRequest>,
         ) -> rpc::Call<'_, super::RecoverPartitionResponse> {
             self.0.unary(&super::recovery_service::RECOVER_PARTITION, request.into_request())
+        }
+        pub fn skip_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SkipOffsetsRequest>,
+        ) -> rpc::Call<'_, super::SkipOffsetsResponse> {
+            self.0.unary(&super::recovery_service::SKIP_OFFSETS, request.into_request())
         }
     }
 }

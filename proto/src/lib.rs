@@ -5,6 +5,7 @@
 
 pub mod batch;
 mod checksum;
+mod cleanup_policy;
 mod collect_tree;
 pub mod description;
 pub mod election;
@@ -12,6 +13,7 @@ mod error;
 mod finding;
 mod ids;
 pub mod lag;
+pub mod loss;
 pub mod queue;
 mod re2;
 mod reason;
@@ -71,6 +73,7 @@ pub const CLIENT_ID_HEADER: &str = "highwater-client-id";
 pub use async_recursion::async_recursion as boxed;
 
 pub use checksum::crc32c;
+pub use cleanup_policy::compacts;
 pub use collect_tree::{CollectTree, Tree};
 pub use error::{ApiError, ERROR_DOMAIN, is_unsent, never_left};
 pub use finding::FindingReason;

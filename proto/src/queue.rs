@@ -15,7 +15,7 @@ pub struct Control {
     pub group: Arc<str>,
     /// Orders the controls of a group. One that is late or repeated changes nothing.
     pub generation: u64,
-    /// Whether the group was founded over gRPC, which decides the defaults of its configs.
+    /// Whether the group was created over gRPC, which decides the defaults of its configs.
     pub is_native: bool,
     /// What to do.
     pub action: Action,

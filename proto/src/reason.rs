@@ -66,9 +66,9 @@ reasons! {
     UnknownServerError "UNKNOWN_SERVER_ERROR" Internal No Unknown
         "The broker hit an unexpected error; its log says more."
     NetworkException "NETWORK_EXCEPTION" Unavailable Yes Unknown
-        "The connection failed before an answer came; the request may have been carried out."
+        "The connection failed before a response came; the request may have been carried out."
     RequestTimedOut "REQUEST_TIMED_OUT" DeadlineExceeded Yes Unknown
-        "No answer in time; the request may still be carried out."
+        "No response in time; the request may still be carried out."
     ShuttingDown "SHUTTING_DOWN" Unavailable Yes None
         "The broker is stopping and did not carry out the request; try again, another broker will \
          lead."
@@ -145,7 +145,7 @@ reasons! {
 
     // Producing.
     CorruptMessage "CORRUPT_MESSAGE" DataLoss Yes None
-        "The batch arrived damaged: its length or checksum does not fit its bytes."
+        "The batch arrived corrupt: its length or checksum does not fit its bytes."
     InvalidRecord "INVALID_RECORD" InvalidArgument No None
         "The batch or one of its records breaks a rule; the message says which."
     MessageTooLarge "MESSAGE_TOO_LARGE" ResourceExhausted No None
@@ -172,7 +172,7 @@ reasons! {
     OffsetNotAvailable "OFFSET_NOT_AVAILABLE" Unavailable Yes None
         "The offset is not committed yet; try again."
     DataLoss "DATA_LOSS" DataLoss No None
-        "Records at these offsets are damaged and cannot be read; the message names the range."
+        "Records at these offsets are corrupt and cannot be read; the message names the range."
 
     // Groups.
     CoordinatorNotAvailable "COORDINATOR_NOT_AVAILABLE" Unavailable Yes None
@@ -405,20 +405,10 @@ mod tests {
 
     #[test]
     fn the_documentation_lists_every_reason() {
-        const BEGIN: &str = "<!-- reasons -->\n";
-        const END: &str = "<!-- end -->\n";
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/protocol.md");
-        let written = std::fs::read_to_string(path).unwrap();
-        let (before, rest) = written.split_once(BEGIN).unwrap();
-        let (_, after) = rest.split_once(END).unwrap();
-        let expected = format!("{before}{BEGIN}{}{END}{after}", table());
-        if std::env::var_os("HIGHWATER_UPDATE_DOCS").is_some() {
-            std::fs::write(path, &expected).unwrap();
-        } else {
-            assert!(
-                written == expected,
-                "docs/reference/protocol.md is stale: run with HIGHWATER_UPDATE_DOCS=1"
-            );
-        }
+        highwater_testscript::pages::assert_section(
+            "docs/reference/protocol.md",
+            "reasons",
+            &table(),
+        );
     }
 }

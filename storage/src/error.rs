@@ -58,7 +58,7 @@ pub enum Error {
     },
 
     /// Successfully written data is corrupt or unreadable. The rest of the log is readable.
-    #[error("log {log} is damaged at index {from} (offset {from_offset}): {reason}")]
+    #[error("log {log} is corrupt at index {from} (offset {from_offset}): {reason}")]
     Damaged {
         /// The log.
         log: LogId,
@@ -71,7 +71,7 @@ pub enum Error {
     },
 
     /// A file that the whole directory needs (identity, both checkpoints) is unreadable.
-    #[error("{path} is damaged: {reason}")]
+    #[error("{path} is corrupt: {reason}")]
     Corrupt {
         /// The file, relative to the data directory.
         path: String,

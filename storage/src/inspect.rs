@@ -178,13 +178,10 @@ impl Report<'_> {
         let mut damage = entry.damage.clone();
         if let Some(lost) = crate::LostTail::take_from(&mut damage) {
             let from = lost.from_offset;
-            self.line(
-                2,
-                format_args!("may have lost cached records from {from} on"),
-            )?;
+            self.line(2, format_args!("may have lost its records from {from} on"))?;
         }
         if let Some(damage) = &damage {
-            self.line(2, format_args!("damaged: {}", damage.reason))?;
+            self.line(2, format_args!("corrupt: {}", damage.reason))?;
         }
         for segment in &entry.segments {
             self.segment_entry(segment)?;
@@ -401,7 +398,7 @@ fn describe(record: &Record) -> String {
         }
         Record::SnapshotInstalled { applied, .. } => {
             format!(
-                "log {log}: starts anew after a snapshot at index {}",
+                "log {log}: restarts after a snapshot at index {}",
                 applied.index
             )
         }
@@ -412,7 +409,7 @@ fn describe(record: &Record) -> String {
             ..
         } => {
             format!(
-                "log {log}: starts anew with frames {} to {} in {} segments",
+                "log {log}: restarts with frames {} to {} in {} segments",
                 start.index,
                 applied.index,
                 segments.len()

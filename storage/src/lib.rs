@@ -48,7 +48,7 @@ pub use log::{
     AppliedState, Batches, Cleaned, Compaction, Damage, DamageKind, DamagedRange, ExportedFrames,
     FileOrder, HardState, Log, LogReader, LogSpec, LostTail, MAX_SNAPSHOT_BYTES, MissingFrames,
     PinnedLog, Preparation, RangeRepair, Refill, Refilled, Rewrite, Rewritten, Scrub, SegmentInfo,
-    Staged, StagedFrom, Staging, Unsynced,
+    Staged, StagedFrom, Staging, TailKind, Unsynced,
 };
 pub use new_cluster_id::{NewClusterId, Part};
 pub use random::SplitMix64;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use crate::config::Config;
 use crate::error::Result;
 use crate::fs::{Fs, OverlayFs};
-use crate::log::MissingFrames;
+use crate::log::{LostTail, MissingFrames};
 use crate::store::{Opened, RecoveredLog, Store};
 use crate::{AppliedState, Creation, LogId, Offset, RaftIndex};
 
@@ -139,18 +139,25 @@ impl Repair {
         &self.opened.unknown_directories
     }
 
-    /// Gives logs a later applied state, durably, and leaves them damaged. A repair that is killed
-    /// may have filled their holes, so what depends on those must be stored first.
+    /// Gives logs a later applied state or a lost tail, durably, and leaves them damaged. A repair
+    /// that is killed may have filled their holes, so what depends on those must be stored first.
     ///
     /// # Errors
     /// When the disk cannot write; try again.
-    pub fn advance(&mut self, mut states: BTreeMap<LogId, AppliedState>) -> Result<()> {
-        if states.is_empty() {
+    pub fn advance(
+        &mut self,
+        mut states: BTreeMap<LogId, AppliedState>,
+        tails: &BTreeMap<LogId, LostTail>,
+    ) -> Result<()> {
+        if states.is_empty() && tails.is_empty() {
             return Ok(());
         }
         for found in &mut self.opened.logs {
             if let Some(applied) = states.remove(&found.log.id()) {
                 found.applied = applied;
+            }
+            if let Some(lost) = tails.get(&found.log.id()) {
+                found.log.note_lost_tail(*lost);
             }
         }
         checkpoint(&mut self.opened)

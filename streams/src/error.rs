@@ -31,9 +31,9 @@ pub enum Error {
 
     /// The app's state may be wrong. No instance starts until one of the named commands has run.
     #[error(
-        "the app is halted because {cause}. For right results, run `highwater app reset {app} --to \
-         earliest` or restore a savepoint. To go on with the state as it is, run `highwater app \
-         resume {app}`"
+        "the app is halted because {cause}. For correct results, run `highwater app reset {app} \
+         --to earliest` or `highwater app restore {app} FILE`. To go on with the state as it is, \
+         run `highwater app resume {app}`"
     )]
     Halted {
         /// The app's name.
@@ -122,10 +122,9 @@ pub enum Error {
 
     /// Records were deleted before the app read them.
     #[error(
-        "{missing} records of {topic}/{partition} were deleted before the app read them, unless a \
-         recovery or a repair has set its offsets back: then it needs `highwater app reset` or a \
-         savepoint. Otherwise, to go on without them, move that partition to its first offset with \
-         `highwater group seek APP --to-file FILE`"
+        "{missing} records of {topic}/{partition} were deleted before the app read them. To go on \
+         without them, move that partition to its first offset with `highwater group seek APP \
+         --to-file FILE`"
     )]
     Gap {
         /// The topic.
@@ -137,7 +136,7 @@ pub enum Error {
     },
 
     /// A batch of records is damaged.
-    #[error("{topic} holds a damaged batch: {source}. Check the topic with `highwater consume`")]
+    #[error("{topic} holds a corrupt batch: {source}. Check the topic with `highwater consume`")]
     BadBatch {
         /// The topic.
         topic: String,

@@ -64,7 +64,7 @@ SECTOR_BYTES = 512
 LEAD_IN_S = 2
 RATE, CORES, P50, P99 = "records/s", "brokers' cores", "p50 ms", "p99 ms"
 DISK, MEMORY = "bytes to disk for a byte", "memory MB"
-SWITCHES, CALLS = "changes of thread for a record", "system calls for a record"
+SWITCHES, CALLS = "context switches for a record", "system calls for a record"
 # Counting system calls slows them down, so it has runs of its own, and only under this load.
 COUNTED = "services"
 
@@ -131,7 +131,9 @@ def measure(
     return json.dumps({**values, "withheld": withheld_cores})
 
 
-def compare(name: str, warm_up: int, seconds: int, runs: int, previous: Path | None) -> Measured:
+def compare(
+    name: str, warm_up: int, seconds: int, runs: int, previous: Path | None = None
+) -> Measured:
     """Each side has new brokers and one topic, whose log grows."""
     load = LOADS[name]
     programs = {"ours": binary("highwater-broker"), **({"previous": previous} if previous else {})}
@@ -162,8 +164,13 @@ def compare(name: str, warm_up: int, seconds: int, runs: int, previous: Path | N
 
 
 def against_kafka(warm_up: int, seconds: int, names: Iterable[str]) -> Iterator[Figure]:
+    """Also against the `highwater-broker` that the variable PREVIOUS names, after Kafka's rows."""
+    previous = Path(os.environ["PREVIOUS"]) if "PREVIOUS" in os.environ else None
     for name in names:
-        yield from compare(name, warm_up, seconds, 1, None).figures("kafka")
+        measured = compare(name, warm_up, seconds, 1, previous)
+        yield from measured.figures("kafka")
+        if previous:
+            yield from measured.figures("previous")
 
 
 if __name__ == "__main__":

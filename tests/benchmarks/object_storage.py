@@ -172,6 +172,6 @@ def hanging(folder: Path, pairs: int) -> None:
 if __name__ == "__main__":
     with scratch() as first, minio(first) as (_, of_bucket):
         counts(first, of_bucket)
-        backup(first, of_bucket, first / "records")
+        backup(first, {**of_bucket, "remote.url": "s3://logs/backup"}, first / "records")
     with scratch() as second:
         hanging(second, int(sys.argv[1]))

@@ -102,13 +102,6 @@ def parse_arguments() -> argparse.Namespace:
         "sections", nargs="*", metavar="SECTION", help=f"all by default: {', '.join(SECTIONS)}"
     )
     parser.add_argument(
-        "--previous",
-        nargs=2,
-        metavar=("NAME", "PROGRAM"),
-        help="the release to compare with, and the absolute path of its `highwater`, with "
-        "its `highwater-broker` beside it",
-    )
-    parser.add_argument(
         "--scale",
         type=float,
         default=1,
@@ -121,10 +114,6 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"there is no section {unknown[0]}; choose from {', '.join(SECTIONS)}")
     if not arguments.scale > 0:
         parser.error("--scale must be above 0")
-    if "previous" in arguments.sections and not arguments.previous:
-        parser.error("the section `previous` needs --previous NAME PROGRAM")
-    if arguments.previous and not Path(arguments.previous[1]).is_file():
-        parser.error(f"there is no program {arguments.previous[1]}; give an absolute path")
     for name in ("highwater", "highwater-broker"):
         if not binary(name).exists():
             parser.error(f"there is no program {binary(name)}: cargo build --release --bins")
@@ -132,13 +121,10 @@ def parse_arguments() -> argparse.Namespace:
 
 
 def plan(arguments: argparse.Namespace, results: Results, section: str) -> Plan:
-    words, previous = [COMMAND, section], None
+    words = [COMMAND, section]
     if arguments.scale != 1:
         words.append(f"--scale {arguments.scale:g}")
-    if section in ("fleet", "previous") and arguments.previous:
-        previous = arguments.previous[0], Path(arguments.previous[1])
-        words.append(f"--previous {previous[0]} PROGRAM")
-    return Plan(" ".join(words), arguments.scale, results.commit, describe_host(), previous)
+    return Plan(" ".join(words), arguments.scale, results.commit, describe_host())
 
 
 def main() -> None:

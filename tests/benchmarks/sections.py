@@ -5,9 +5,8 @@ import re
 import shutil
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from pathlib import Path
 
-from benchmarks import against, alone, compare, fleet, nexmark, security, tails, transactions
+from benchmarks import alone, compare, fleet, nexmark, security, tails, transactions
 from benchmarks.dev import dev, scratch
 from benchmarks.figures import Figure, Withheld, spread, table, withheld_cell
 from harness.brokers import binary
@@ -28,8 +27,6 @@ class Plan:
     scale: float
     commit: str
     host: str
-    # The name and the program of the release to compare with.
-    previous: tuple[str, Path] | None
 
     def scaled(self, amount: int) -> int:
         return max(1, round(amount * self.scale))
@@ -83,24 +80,14 @@ def everyday_loads(plan: Plan) -> Blocks:
     free_gb, needed_gb = shutil.disk_usage(INSTALLED).free / 1e9, FLOOD_GB * plan.scale**2
     assert free_gb > needed_gb, f"free {needed_gb - free_gb:.0f} GB more under {INSTALLED}"
     pairs, seconds, warm_up = plan.scaled(5), plan.scaled(4), plan.at_most(compare.JVM_WARM_UP_S)
-    previous = plan.previous and plan.previous[1].with_name("highwater-broker")
-    loads = [fleet.compare(name, warm_up, seconds, pairs, previous) for name in fleet.LOADS]
-
-    def against(side: str) -> list[Figure]:
-        return [figure for one in loads for figure in one.figures(side)]
-
+    loads = [fleet.compare(name, warm_up, seconds, pairs) for name in fleet.LOADS]
+    figures = [figure for load in loads for figure in load.figures("kafka")]
     kafka = f"Kafka {kafka_version()}"
     runs = f"{pairs} pairs of {seconds} s with librdkafka {librdkafka_version()}"
     shorter = fleet.LOADS["bulk"].warm_up(warm_up)
     method = f"{runs}.\nEach side first had {warm_up} s of the load, {shorter} s of large batches."
     described = table(["load", ""], ([f"`{name}`", str(it)] for name, it in fleet.LOADS.items()))
-    blocks = {
-        "fleet": plan.block(method, described, compared("Highwater", kafka, against("kafka"))),
-    }
-    if plan.previous:
-        figures = compared("this build", f"`{plan.previous[0]}`", against("previous"))
-        blocks["fleet-previous"] = plan.block("the same runs.", figures)
-    return blocks
+    return {"fleet": plan.block(method, described, compared("Highwater", kafka, figures))}
 
 
 def idle_groups(plan: Plan) -> Blocks:
@@ -112,18 +99,6 @@ def idle_groups(plan: Plan) -> Blocks:
     rows = re.findall(r"(.*): ([\d.]+) % of a core, ([\d.]+) MiB more", output)
     figures = table(["", "% of a core", "memory, MiB more"], rows[1:])
     return {"groups": plan.block("one run of 30 s for each row.", figures)}
-
-
-def previous_release(plan: Plan) -> Blocks:
-    assert plan.previous, "name the release to compare with: --previous NAME PROGRAM"
-    (name, program), pairs = plan.previous, plan.scaled(10)
-    figures = [
-        figure
-        for workload in ("durable", "consume")
-        for figure in against.compare(program, pairs, workload)
-    ]
-    method = f"{pairs} pairs of {against.RUN_MS} ms, after {against.WARM_UP_PAIRS} that warm up."
-    return {"previous": plan.block(method, compared("this build", f"`{name}`", figures))}
 
 
 def kafkas_clients(plan: Plan) -> Blocks:
@@ -204,7 +179,6 @@ def tls_and_logins(plan: Plan) -> Blocks:
 SECTIONS: dict[str, Callable[[Plan], Blocks]] = {
     "host": host,
     "fleet": everyday_loads,
-    "previous": previous_release,
     "groups": idle_groups,
     "alone": own_client,
     "clients": kafkas_clients,

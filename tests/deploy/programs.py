@@ -1,12 +1,14 @@
 """The tools that `run` installs, and what the tests ask of any broker."""
 
 import json
+import os
 import random
 import ssl
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
+from harness import pages
 from harness.brokers import SMALL_FILES, binary
 from harness.processes import TIMEOUT_S, run
 
@@ -15,6 +17,17 @@ TOOLS = ROOT / "target" / "deploy-tools" / "bin"
 PLAIN, SECURE = "docker-compose.yml", "docker-compose.secure.yml"
 # Small files, and no elections on a busy machine.
 MODEST = {**SMALL_FILES, "cluster.missed_heartbeats": 20, "cluster.stall_timeout_ms": 60_000}
+
+
+def sample(part: str) -> str:
+    """The only block of docs/run/deploy.md that contains this text."""
+    return pages.sample("run/deploy.md", part)
+
+
+def shell(folder: Path, script: str) -> str:
+    """Runs a script that must succeed, with the programs under test on its path."""
+    path = f"PATH={binary('highwater').parent}:{os.environ['PATH']}"
+    return run("env", "-C", folder, path, "bash", "-eo", "pipefail", "-c", script)
 
 
 def variables(settings: dict[str, Any]) -> dict[str, str]:

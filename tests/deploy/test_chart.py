@@ -3,6 +3,7 @@
 import json
 import re
 import secrets
+import shlex
 import tomllib
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -21,6 +22,8 @@ from deploy.programs import (
     cli_json,
     http_status,
     loopback_network,
+    sample,
+    shell,
 )
 from harness.brokers import binary
 from harness.processes import TIMEOUT_S, attempt, free_address, run, wait_for
@@ -347,6 +350,34 @@ def test_an_upgrade_stops_no_second_broker(kubernetes: Kubernetes, folder: Path)
     wait_for_controller(kubernetes, ready=3)
     install(kubernetes, folder, {**newer, **rolling, "minReadySeconds": 0})
     wait_for("the first restart", lambda: set(running()) == {"highwater-1", "highwater-2"})
+
+
+def play(kubernetes: Kubernetes, folder: Path, script: str) -> None:
+    """Runs commands of the guide, with tools that know only the tests' cluster."""
+    functions = [
+        f'{tool}() {{ {shlex.join(map(str, kubernetes.command(tool)))} "$@"; }}'
+        for tool in ("kubectl", "helm")
+    ]
+    shell(folder, "\n".join([*functions, script]))
+
+
+def test_the_guide_installs_a_secure_cluster(cluster: Kubernetes, folder: Path) -> None:
+    """The guide's certificates name hosts in the namespace `default`."""
+    (folder / "deploy").symlink_to(ROOT / "deploy")
+    play(cluster, folder, sample("helm install").replace("REGISTRY", "registry.test"))
+    for pod in local_pods(cluster, folder, loopback_network(), 3):
+        pod.check()
+
+
+def test_the_guide_gives_the_pods_a_bucket(kubernetes: Kubernetes, folder: Path) -> None:
+    """The pod is only checked, because a broker that runs would contact Amazon S3."""
+    (folder / "keys").write_text("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=made-up\n")
+    (folder / "bucket.yaml").write_text(sample("secretRef"))
+    play(kubernetes, folder, sample("--from-env-file"))
+    flag = values_flag(folder, {**INSECURE, "replicas": 1})
+    play(kubernetes, folder, f"helm install highwater {CHART} {flag} --values=bucket.yaml")
+    (pod,) = local_pods(kubernetes, folder, loopback_network(), 1)
+    pod.check()
 
 
 def test_a_pod_gets_the_credentials_of_a_bucket(kubernetes: Kubernetes, folder: Path) -> None:

@@ -48,7 +48,7 @@ def test_the_health_check_follows_its_broker(engine: Engine) -> None:
     broker = engine.docker("run", "--detach", *IMPATIENT, IMAGE)
     wait_for_health(engine, broker, "healthy", "ready")
     engine.docker("kill", "--signal=STOP", broker)
-    wait_for_health(engine, broker, "unhealthy", "no broker answers")
+    wait_for_health(engine, broker, "unhealthy", "no broker responds")
     engine.docker("kill", "--signal=CONT", broker)
     wait_for_health(engine, broker, "healthy", "ready")
     engine.docker("stop", "--time=60", broker)

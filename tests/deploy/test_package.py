@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from deploy.programs import MODEST, ROOT, TOOLS, cli, env, variables
+from deploy.programs import MODEST, ROOT, TOOLS, cli, env, sample, shell, variables
 from harness.brokers import binary
 from harness.processes import Process, attempt, free_address, run
 
@@ -88,9 +88,10 @@ def test_helm_reads_the_archive_of_the_chart(packages: Path) -> None:
 def test_the_tarball_works_where_it_is_unpacked(packages: Path, tmp_path: Path) -> None:
     prefix = tmp_path / "usr/local"
     prefix.mkdir(parents=True)
-    run("tar", "-xf", only(packages, "*.tar.gz"), "-C", prefix, "--strip-components=1")
+    unpack, _tell_systemd, configure = sample("tar -xf").splitlines()
+    shell(packages, re.sub(r" (/usr/local|/etc)", rf" {tmp_path}\1", f"{unpack}\n{configure}"))
     (program,) = re.findall(r"(?m)^ExecStart=/(\S+)", (prefix / UNIT).read_text())
-    run(tmp_path / program, "config", "check", "--config", prefix / "share/highwater/broker.toml")
+    run(tmp_path / program, "config", "check", "--config", tmp_path / "etc/highwater/broker.toml")
 
     share = prefix / "share"
     for file in ("man/man1/highwater-topic-create.1.gz", "doc/highwater/copyright"):
@@ -170,6 +171,7 @@ def test_systemd_understands_the_unit(tmp_path: Path) -> None:
     )
     (tmp_path / f"{unit.name}.d").mkdir()
     shutil.copy(source / "secure.conf", tmp_path / f"{unit.name}.d")
+    (tmp_path / f"{unit.name}.d/override.conf").write_text(sample("ReadWritePaths"))
     done = attempt("systemd-analyze", "verify", unit)
     assert (done.returncode, done.stderr) == (0, "")
 

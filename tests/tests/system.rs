@@ -9,5 +9,6 @@ mod faults;
 mod groups;
 mod queues;
 mod released;
+mod samples;
 mod schemas;
 mod security;

@@ -317,6 +317,25 @@ test("a reader deletes nothing, and one who may only describe reads nothing", as
   await cluster.cli("group delete finished");
 });
 
+test("records that were read ahead go to no user who lacks the permission now", async () => {
+  await cluster.create("paged", 1);
+  await cluster.cli("produce paged", "classified\n".repeat(100));
+  await createUser("pager");
+  await cluster.cli("grant pager describe topic paged");
+  await cluster.cli("grant pager read topic paged");
+  const page = (user, cursor) =>
+    cluster.ask(`GET /topics/paged/records?limit=1${cursor && `&cursor=${cursor}`}`, { user });
+  const first = await page("pager", "");
+  assert.equal(first.status, OK);
+  assert.equal((await page("nobody", first.json.cursor)).status, REFUSED);
+  await cluster.cli("revoke pager read topic paged");
+  // A read from the end uses nothing that was kept, and shows that this broker knows the change.
+  const atEnd = () => cluster.ask("GET /topics/paged/records?from=end", { user: "pager" });
+  await until("the revocation", async () => (await atEnd()).status === REFUSED);
+  assert.equal((await page("pager", first.json.cursor)).status, REFUSED);
+  await cluster.cli("topic delete paged --yes");
+});
+
 test("a share group is described without its configs to one who may not see those", async () => {
   await cluster.cli("group seek jobs --queue --to start --topics secret");
   await cluster.cli("group alter jobs -c queue.order=key");

@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { Cluster, until } from "./cluster.js";
 
@@ -288,6 +290,77 @@ test("a cursor tells of deleted records, and fits no other topic", async () => {
   );
 });
 
+test("records that were read ahead are those of a fresh read", async () => {
+  await cluster.create("paged", 3);
+  const count = 3000;
+  await produce(
+    "paged",
+    range(count).map((n) => ({ key: `${n}`, value: `${n}`, timestamp: 1_700_000_000_000 + n })),
+  );
+  const page = (cursor, at) =>
+    cluster.api(`GET /topics/paged/records?limit=50${cursor && `&cursor=${cursor}`}`, { at });
+  const received = [];
+  let cursor = "";
+  let hasUsedReadAhead = false;
+  while (received.length < count) {
+    const next = await page(cursor, 1);
+    // Another broker has kept nothing for this cursor, and neither has the first one by now.
+    if (received.length % 1000 === 500) {
+      for (const at of [1, 2]) assert.deepEqual((await page(cursor, at)).records, next.records);
+    }
+    assert.notEqual(next.records.length, 0);
+    received.push(...values(next.records));
+    cursor = next.cursor;
+    hasUsedReadAhead ||= next.scanned_records === 0;
+  }
+  assert.deepEqual(received, range(count).map(String));
+  assert.ok(hasUsedReadAhead, "every page scanned records");
+  await produce("paged", [{ value: "later" }]);
+  assert.deepEqual(values((await page(cursor, 1)).records), ["later"]);
+  await cluster.api("DELETE /topics/paged");
+});
+
+test("a record that arrives between two pages is merged by its timestamp", async () => {
+  await cluster.create("merged", 2);
+  const send = (partition, timestamp, count) => {
+    const records = range(count).map(() => ({ partition, timestamp, value: `${timestamp}` }));
+    return produce("merged", records, "?keep_partitions=true");
+  };
+  const time = 1_700_000_000_000;
+  await send(0, time, 1);
+  await send(1, time, 10);
+  const { cursor } = await cluster.api("GET /topics/merged/records?limit=2");
+  await send(0, time - 1000, 1);
+  const { records } = await cluster.api(`GET /topics/merged/records?limit=2&cursor=${cursor}`);
+  assert.deepEqual(values(records), [`${time - 1000}`, `${time}`]);
+  await cluster.api("DELETE /topics/merged");
+});
+
+test("many topics are described as each is alone", async () => {
+  const names = range(4).map((n) => `many-${n}`);
+  for (const [number, name] of names.entries()) {
+    await cluster.create(name, 3);
+    await produce(
+      name,
+      range(10 + number).map((n) => ({ key: `${n}`, value: "v" })),
+    );
+  }
+  // The leaders, the replicas in sync and the sizes may change between two commands.
+  const steady = ({ topic, topic_id, records, configs, partitions }) => {
+    const ends = partitions.map((it) => it.high_watermark);
+    return { topic, topic_id, records, configs, ends };
+  };
+  const together = (await printed(`topic describe ${names.join(" ")}`)).map(steady);
+  assert.deepEqual(
+    together.map((it) => it.records),
+    [10, 11, 12, 13],
+  );
+  for (const [number, name] of names.entries()) {
+    assert.deepEqual([together[number]], (await printed(`topic describe ${name}`)).map(steady));
+    await cluster.api(`DELETE /topics/${name}`);
+  }
+});
+
 test("a forward cursor misses no record of a partition that is added", async () => {
   await cluster.create("growing", 1);
   const { cursor } = await cluster.api("GET /topics/growing/records?from=end");
@@ -296,6 +369,28 @@ test("a forward cursor misses no record of a partition that is added", async () 
   const { records } = await cluster.api(`GET /topics/growing/records?from=end&cursor=${cursor}`);
   assert.deepEqual(values(records), ["new"]);
   await cluster.api("DELETE /topics/growing");
+});
+
+test("a broker that is stopped answers the requests that it has begun", async (t) => {
+  const alone = await Cluster.start({ count: 1 });
+  t.after(() => alone.stop());
+  await alone.create("busy", 1);
+  const statuses = [];
+  const write = async () => {
+    for (;;) {
+      const sending = alone.fetch("POST /topics/busy/records", { body: { value: "v" } });
+      const response = await sending.catch(() => null);
+      if (!response) return;
+      statuses.push(response.status);
+      await response.text();
+    }
+  };
+  const writers = range(8).map(write);
+  await until("some responses", () => statuses.length > 50);
+  assert.equal(await alone.kill(1, "SIGTERM"), 0);
+  await Promise.all(writers);
+  assert.deepEqual(new Set(statuses), new Set([200]));
+  assert.doesNotMatch(readFileSync(join(alone.folder, "log-1"), "utf8"), /are cut off/);
 });
 
 test("an empty list does not stand for all", async () => {

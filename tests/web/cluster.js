@@ -42,10 +42,13 @@ export const basic = (user, password = PASSWORD) =>
 
 const taken = new Set();
 
-/** One below the ports that the system hands out, so that no connection takes it meanwhile. */
+/**
+ * A port below those that the system hands out, so that no connection takes it meanwhile. The
+ * tests of Kafka clients, which may run at the same time, use the ports from 12,000 on.
+ */
 export async function freePort() {
   for (;;) {
-    const port = 10_000 + Math.floor(Math.random() * 10_000);
+    const port = 10_000 + Math.floor(Math.random() * 2_000);
     const server = createServer().listen(port, "127.0.0.1");
     const isFree = await once(server, "listening").catch(() => false);
     await new Promise((closed) => server.close(closed));

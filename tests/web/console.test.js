@@ -452,11 +452,7 @@ test("a user logs in, sees what the rules allow, and logs out", async (t) => {
   await logIn("admin", PASSWORD);
   await shows(tab, "Log out");
   for (const [file, place, text] of [
-    [
-      "check",
-      "check?principal=ada&operation=write&resource=topic&name=orders",
-      "no rule allows it",
-    ],
+    ["check", "check?principal=ada&operation=write&resource=topic&name=orders", "no ACL allows it"],
     ["users", "users", "administrator"],
     ["rules", "rules", MARKUP],
     ["quotas", "quotas", "10.0 MiB/s"],

@@ -257,7 +257,7 @@ test("a key is not decoded with a schema that only values have", async (t) => {
   assert.equal(await decoded(), '{"n":16896}');
 });
 
-test("a filter passes over no record while the registry does not answer", async (t) => {
+test("a filter passes over no record while the registry does not respond", async (t) => {
   const own = await Cluster.start();
   t.after(() => own.stop());
   await own.create("orders", 1, { replicas: 1 });

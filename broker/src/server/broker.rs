@@ -69,6 +69,8 @@ pub struct Broker {
     /// Aborts the remaining tasks.
     abort: DropGuard,
     servers: Vec<JoinHandle<()>>,
+    web: JoinHandle<()>,
+    stop_web: CancellationToken,
     grace: Duration,
     #[cfg(test)]
     routes: highwater_net::Methods,
@@ -112,7 +114,6 @@ impl Broker {
         let (stop_guard, abort_guard) = (stop.clone().drop_guard(), abort.clone().drop_guard());
         let (connector, incoming) = Connector::new();
         let mut listeners = Listeners::open(&config, ports, incoming, &abort).await?;
-        let addresses = listeners.addresses;
         let readiness = Readiness::default();
         let (schema, metrics, pages) = metrics_and_pages(&config, &readiness)?;
         let audit = open_audit(&config, &clock, &metrics)?;
@@ -157,8 +158,8 @@ impl Broker {
         servers.extend(open.servers);
         readiness.set(true);
         let broker = Self {
-            address: listeners::address(&config, addresses),
-            addresses,
+            address: listeners::address(&config, listeners.addresses),
+            addresses: listeners.addresses,
             named: listeners.named,
             kafka_address: listeners.kafka_address,
             web_address: listeners.web_address,
@@ -169,6 +170,8 @@ impl Broker {
             stop: stop_guard,
             abort: abort_guard,
             servers,
+            web: open.web,
+            stop_web: open.stop_web,
             grace: Duration::from_millis(u64::from(config.server.shutdown_grace_ms)),
             #[cfg(test)]
             routes: open.routes,
@@ -286,11 +289,21 @@ impl Broker {
         self.readiness.set(false);
         highwater_grpc::report_health(&self.health, ServingStatus::NotServing).await;
         self.node.hand_over().await;
-        self.stop.token().cancel();
+        let deadline = tokio::time::Instant::now() + self.grace;
         let watching = self.servers.pop();
+        // The web listener is a client of the gRPC services, and needs them to finish its requests.
+        self.stop_web.cancel();
+        let web_ended = tokio::time::timeout(self.grace / 2, &mut self.web).await;
+        if web_ended.is_err() {
+            self.servers.push(self.web);
+        }
+        self.stop.token().cancel();
         let ending = join_all(self.servers);
         let mut ending = std::pin::pin!(ending);
-        if tokio::time::timeout(self.grace, &mut ending).await.is_err() {
+        if tokio::time::timeout_at(deadline, &mut ending)
+            .await
+            .is_err()
+        {
             warn!("some requests did not end in time and are cut off (server.shutdown_grace_ms)");
             self.abort.token().cancel();
             ending.await;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 use highwater_config::Config;
 use highwater_config::{self as config, Effective, Layers, LiveConfig, LogConfig};
 use highwater_net::tls;
@@ -36,6 +36,12 @@ const REMOVED_STATUS: u8 = 3;
     version,
     args_conflicts_with_subcommands = true
 )]
+#[command(after_help = "\
+Examples:
+  # Run a single broker that also accepts Kafka clients
+  highwater-broker --data-dir data --kafka-listen 127.0.0.1:9092
+  # Run a broker with the settings in a file
+  highwater-broker --config broker.toml")]
 struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
@@ -45,41 +51,77 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a broker (this is also what happens without a subcommand)
+    /// Run a broker (the default without a subcommand)
+    #[command(after_help = "\
+Examples:
+  highwater-broker run --config broker.toml --log-level debug")]
     Run(Run),
     /// Check or show the configuration without starting a broker
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Ask the broker that runs with this configuration whether it is ready; the exit status is 1
-    /// if it is not
+    /// Check whether the broker that runs with this configuration is ready; the exit status is 1 if
+    /// it is not
+    #[command(after_help = "\
+Examples:
+  highwater-broker probe --config broker.toml")]
     Probe(Run),
-    /// Show and verify the data directory of a stopped broker; the exit status is 1 if it is
-    /// damaged. Changes nothing
+    /// Show and verify the data directory of a stopped broker without changing it; the exit status
+    /// is 1 if the data is corrupt
+    #[command(after_help = "\
+Examples:
+  highwater-broker inspect --data-dir data")]
     Inspect(offline::Inspect),
-    /// Make the damaged logs of a stopped broker writable again by accepting the loss of records
+    /// Make the corrupt logs of a stopped broker writable again by accepting the loss of records
+    #[command(after_help = "\
+Examples:
+  # Show what would be lost, without changing anything
+  highwater-broker repair --data-dir data
+  # Accept that loss
+  highwater-broker repair --data-dir data --accept-loss")]
     Repair(offline::AcceptLoss),
     /// Recover the controller from one stopped broker after its majority is permanently lost
+    #[command(after_help = "\
+Examples:
+  # Show what would be lost, without changing anything
+  highwater-broker recover --data-dir data-1
+  # Recover from this broker, which prints the new cluster id
+  highwater-broker recover --data-dir data-1 --accept-loss
+  # Make each other surviving broker join that cluster
+  highwater-broker recover --data-dir data-2 --follow 6f1c2a9e-3b7d-4c58-9a10-e2d4b8f07c35")]
     Recover(offline::Recover),
-    /// Make copies of data directories a cluster of their own, which never calls the original
+    /// Turn copies of data directories into a separate cluster that never contacts the original
     ///
-    /// Run it on every copy before its first start, and never on an original. The copies keep their
-    /// topics, groups and users, get a new cluster id, and forget the original's addresses.
+    /// Run this command on every copy before its first start, and never on an original. The copies
+    /// keep their topics, groups and users, get a new cluster id, and forget the addresses of the
+    /// original cluster.
+    #[command(after_help = "\
+Examples:
+  highwater-broker fork --data-dir copy-1 --data-dir copy-2 --data-dir copy-3")]
     Fork(offline::Fork),
 }
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
     /// Report all problems in the configuration
+    #[command(after_help = "\
+Examples:
+  highwater-broker config check --config broker.toml")]
     Check(Run),
-    /// Print every value in force and where it comes from
+    /// Print every effective value and its source
+    #[command(after_help = "\
+Examples:
+  highwater-broker config print --config broker.toml --format json")]
     Print {
         #[command(flatten)]
         run: Run,
-        /// TOML that can be used as a file again, or a JSON array
+        /// Output format: TOML that can be used as a configuration file, or a JSON array
         #[arg(long, value_enum, default_value_t = PrintFormat::Toml)]
         format: PrintFormat,
     },
-    /// Print what each key is for, with its default, unit and range, as Markdown
+    /// Print the description, default, unit and range of each key, as Markdown
+    #[command(after_help = "\
+Examples:
+  highwater-broker config reference > configuration.md")]
     Reference,
 }
 
@@ -92,7 +134,7 @@ enum PrintFormat {
 /// What can be set by flags; they win over environment and file.
 #[derive(Debug, Args)]
 struct Run {
-    /// TOML file to configure the broker by
+    /// TOML configuration file
     #[arg(long, value_name = "FILE", env = config_variable())]
     config: Option<PathBuf>,
     /// Id of this broker: at least 1, and unique in the cluster
@@ -101,25 +143,26 @@ struct Run {
     /// Directory that holds everything the broker stores
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Where clients connect; port 0 takes any free port
+    /// Address of the client listener; port 0 selects a free port
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<String>,
-    /// Where Kafka's clients connect; without it the broker does not speak their protocol
+    /// Address of the Kafka listener; without this option, Kafka clients cannot connect
     #[arg(long, value_name = "IP:PORT")]
     kafka_listen: Option<String>,
     /// Host and port advertised to Kafka clients
     #[arg(long, value_name = "HOST:PORT")]
     kafka_advertise: Option<String>,
-    /// Where the other brokers of the cluster connect; port 0 takes any free port
+    /// Address of the listener for other brokers; port 0 selects a free port
     #[arg(long, value_name = "IP:PORT")]
     peer_listen: Option<String>,
-    /// The brokers that found the cluster, by their addresses for brokers; the same on each of them
+    /// Ids and peer addresses of the brokers that bootstrap the cluster; use the same list on each
+    /// broker
     #[arg(long, value_name = "N@HOST:PORT,..")]
     seeds: Option<String>,
     /// The cluster's object storage: s3://BUCKET/PREFIX, gs://, az://, or a shared directory
     #[arg(long, value_name = "URL")]
     remote_url: Option<String>,
-    /// Where probes connect by HTTP; port 0 takes any free port
+    /// Address of the HTTP listener for probes and metrics; port 0 selects a free port
     #[arg(long, value_name = "IP:PORT")]
     http_listen: Option<String>,
     /// Host and port advertised to clients
@@ -128,16 +171,17 @@ struct Run {
     /// Host and port advertised to other brokers
     #[arg(long, value_name = "HOST:PORT")]
     peer_advertise: Option<String>,
-    /// Listen where other machines can connect, without encryption or authentication
+    /// Allow listeners that other machines can reach without encryption or authentication
     #[arg(long)]
     insecure: bool,
-    /// Form of the log lines on stderr
+    /// Format of the log lines on stderr
     #[arg(long, value_name = "text|json")]
     log_format: Option<String>,
-    /// Lowest level to log: error, warn, info, debug, trace, or directives
+    /// Lowest level to log: error, warn, info, debug, trace, or a filter such as
+    /// highwater_storage=debug
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
-    /// Any key of the configuration; may be repeated
+    /// Set any configuration key; may be repeated
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = parse_assignment)]
     assignments: Vec<(String, String)>,
 }
@@ -204,6 +248,11 @@ fn parse_assignment(text: &str) -> Result<(String, String), &'static str> {
         .split_once('=')
         .ok_or("it must be KEY=VALUE, such as fetch.max_bytes=1048576")?;
     Ok((key.trim().to_owned(), value.to_owned()))
+}
+
+/// The commands and options of the program, from which their reference is generated.
+pub fn definition() -> clap::Command {
+    Arguments::command()
 }
 
 /// Runs the program with the arguments of this process.

@@ -200,7 +200,7 @@ impl Listeners {
             warn!(
                 %address,
                 "`insecure` lets everybody who reaches the peer port administer the cluster \
-                 without a login: require `server.peer.tls`"
+                 without authentication: require `server.peer.tls`"
             );
         }
         Ok(())

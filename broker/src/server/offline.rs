@@ -25,10 +25,10 @@ use super::command_line::config_variable;
 /// Which data directory, and how its broker is configured.
 #[derive(Debug, Args)]
 struct Stopped {
-    /// The data directory; by default the one in the configuration
+    /// The data directory [default: the directory in the configuration]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// TOML file that the broker is configured by
+    /// TOML configuration file of the broker
     #[arg(long, value_name = "FILE", env = config_variable())]
     config: Option<PathBuf>,
 }
@@ -38,10 +38,10 @@ struct Stopped {
 pub(crate) struct Inspect {
     #[command(flatten)]
     stopped: Stopped,
-    /// Show and verify this file of the bucket instead: a chunk, a page, a pack or a root
+    /// Show and verify this file from object storage instead: a chunk, a page, a pack or a root
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     object: Option<PathBuf>,
-    /// Show every journal record and every frame, too
+    /// Also show every journal record and every frame
     #[arg(long)]
     everything: bool,
 }
@@ -86,14 +86,14 @@ pub(crate) fn inspect(options: &Inspect) -> anyhow::Result<()> {
     let findings = Vec::from_iter(findings.chain(survey.unusable));
     let mut out = std::io::stdout();
     if findings.is_empty() {
-        return Ok(writeln!(out, "verdict: nothing is lost")?);
+        return Ok(writeln!(out, "result: nothing is lost")?);
     }
-    writeln!(out, "verdict: damaged")?;
+    writeln!(out, "result: corrupt")?;
     for finding in findings {
         writeln!(out, "{finding}")?;
     }
     anyhow::bail!(
-        "the data directory is damaged. A broker that starts with it restores replicated logs from \
+        "the data directory is corrupt. A broker that starts with it restores replicated logs from \
          their other replicas; for the rest, `highwater-broker repair` accepts the loss"
     )
 }

@@ -49,7 +49,10 @@ pub(super) struct Opening<'a> {
 pub(super) struct Open {
     pub(super) health: HealthReporter,
     /// The last one watches over connections, and ends after the others.
-    pub(super) servers: [JoinHandle<()>; 4],
+    pub(super) servers: [JoinHandle<()>; 3],
+    pub(super) web: JoinHandle<()>,
+    /// Stops the web listener before the others.
+    pub(super) stop_web: CancellationToken,
     #[cfg(test)]
     pub(super) routes: highwater_net::Methods,
 }
@@ -76,12 +79,9 @@ impl Opening<'_> {
             let access = operations.access.clone();
             admin.create(access, self.stop.clone()).await;
         }
-        let web = self.spawn(web::serve(
-            listeners.web,
-            &operations,
-            &node.relay,
-            self.stop,
-        ));
+        let stop_web = self.stop.child_token();
+        let web = web::serve(listeners.web, &operations, &node.relay, &stop_web);
+        let web = self.spawn(web);
         let first_method = self.schema.method_names().len();
         let kafka = kafka::serve(listeners.kafka, operations, first_method, self.stop.clone());
         let kafka = self.spawn(kafka);
@@ -123,7 +123,9 @@ impl Opening<'_> {
         let serving = spawn(unless_aborted(self.abort.clone(), serving));
         Open {
             health,
-            servers: [serving, kafka, web, watching],
+            servers: [serving, kafka, watching],
+            web,
+            stop_web,
             #[cfg(test)]
             routes: behind_the_gate,
         }

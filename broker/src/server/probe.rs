@@ -28,12 +28,12 @@ pub(super) fn ask(config: &Config) -> anyhow::Result<String> {
         SocketAddr::V6(_) => address.set_ip(Ipv6Addr::LOCALHOST.into()),
     }
     let response = get(address, http.tls)
-        .with_context(|| format!("no broker answers at {address} (server.http.address)"))?;
+        .with_context(|| format!("no broker responds at {address} (server.http.address)"))?;
     let (head, text) = response.split_once("\r\n\r\n").unwrap_or_default();
     match head.split(' ').nth(1) {
         Some("200") => Ok(text.to_owned()),
         Some("503") => anyhow::bail!("the broker is {}", text.trim_end()),
-        _ => anyhow::bail!("what answers at {address} is not the HTTP listener of a broker"),
+        _ => anyhow::bail!("what responds at {address} is not the HTTP listener of a broker"),
     }
 }
 

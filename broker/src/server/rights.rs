@@ -67,6 +67,7 @@ fn request(method: &str) -> Vec<u8> {
             topic_id: vec![1; 16].into()
         }),
         "DescribeTopic" => message!(DescribeTopicRequest { name: topic }),
+        "DescribeTopics" => message!(DescribeTopicsRequest { names: vec![topic] }),
         "TrimPartitions" => {
             let item = v1::TrimItem {
                 partition: partition(),
@@ -168,6 +169,9 @@ fn request(method: &str) -> Vec<u8> {
             partition: partition()
         }),
         "RecoverPartition" => message!(RecoverPartitionRequest {
+            partition: partition()
+        }),
+        "SkipOffsets" => message!(SkipOffsetsRequest {
             partition: partition()
         }),
         "Produce" => message!(ProduceRequest {

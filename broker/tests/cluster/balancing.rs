@@ -142,7 +142,7 @@ async fn a_decommissioning_sends_nothing_to_a_full_disk() {
     let (first, full) = (cluster.client(1), join_full(&cluster, 4).await);
     let refused = decommission(&first, 3).await.unwrap_err();
     assert_eq!(refused.reason, Reason::PolicyViolation);
-    assert!(refused.message.contains("has room"), "{refused}");
+    assert!(refused.message.contains("has space"), "{refused}");
 
     join(&mut cluster, 5).await;
     let moves = decommission(&first, 3).await.unwrap();

@@ -48,7 +48,7 @@ fn brokers_that_ended_leave_no_threads_and_files() {
 }
 
 #[tokio::test]
-#[ignore = "other tests start it, as a process of its own"]
+#[ignore = "a child process of other tests"]
 async fn count_threads_and_files() {
     let directory = tempfile::tempdir().unwrap();
     // What the runtime opens for itself is there after the first one.

@@ -14,13 +14,17 @@ const VARIABLE: &str = "HIGHWATER_COMPLETE";
 /// Options of `highwater completion`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-To load it in each new shell:
-  echo 'source <(highwater completion bash)' >> ~/.bashrc
-  echo 'source <(highwater completion zsh)' >> ~/.zshrc
-  echo 'highwater completion fish | source' >> ~/.config/fish/config.fish
-Names of topics and groups are fetched from the broker while you type.")]
+Names of topics and groups are fetched from the broker while you type.
+
+Examples:
+  # In ~/.bashrc
+  source <(highwater completion bash)
+  # In ~/.zshrc
+  source <(highwater completion zsh)
+  # In ~/.config/fish/config.fish
+  highwater completion fish | source")]
 pub(crate) struct Options {
-    /// The shell
+    /// The shell to print the script for
     #[arg(value_name = "SHELL")]
     shell: Shell,
 }

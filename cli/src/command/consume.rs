@@ -21,12 +21,12 @@ use super::printing::{
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
 use crate::key_table::{KeyScan, KeyTable};
-use crate::last_records;
 use highwater_commands::context::CommandContext;
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
 use highwater_commands::group_names;
 use highwater_commands::interrupts::Interrupts;
+use highwater_commands::last_records;
 use highwater_commands::offset_spec::{self, OffsetSpec};
 use highwater_commands::output_pipe::{is_stdout_a_file, is_stdout_a_pipe, reader_gone};
 use highwater_commands::positions::{self, Position};
@@ -39,15 +39,20 @@ const RECORDS_PER_TURN: u64 = 1024;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater consume flights -e                           all existing records, then exit
-  highwater consume flights -o end                       only new records, until Ctrl-C
-  highwater consume flights -o -10 -n 10 -p 3            the last 10 records of partition 3
-  highwater consume flights -o @-1h -f '%T %k %v\\n'      the last hour, with time and key
-  highwater consume flights -e --format json             one JSON object per record
-  highwater consume flights -g billing                   \
-        as a member of the group billing
-  highwater consume emails --queue mail -n 1             \
-        take one record from a queue")]
+  # Print all existing records, then exit
+  highwater consume flights -e
+  # Print only new records, until Ctrl-C
+  highwater consume flights -o end
+  # Print the last 10 records of partition 3
+  highwater consume flights -o -10 -n 10 -p 3
+  # Print the last hour, with timestamps and keys
+  highwater consume flights -o @-1h -f '%T %k %v\\n'
+  # Print one JSON object per record
+  highwater consume flights -e --format json
+  # Read as a member of the consumer group billing
+  highwater consume flights -g billing
+  # Acquire and accept one record from a queue
+  highwater consume emails --queue mail -n 1")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -65,9 +70,8 @@ pub(crate) struct Options {
     #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
-    /// Read as a member of this consumer group: partitions are shared out among its members, each
-    /// resumes at the committed offset, and printed records are committed. -o start, end or
-    /// @TIME is for partitions without a committed offset
+    /// Read as a member of this consumer group, and commit the printed records. -o start, end or
+    /// @TIME applies only to partitions without a committed offset
     #[arg(
         short,
         long,
@@ -77,9 +81,8 @@ pub(crate) struct Options {
     )]
     group: Option<String>,
 
-    /// Take records from the queues of this share group: each goes to one of its members, and
-    /// printed records are accepted. Where it begins and which records it sees are configs of the
-    /// group
+    /// Read as a worker of this share group, and accept the printed records. The group's configs
+    /// set the start position and the isolation level
     #[arg(
         long,
         value_name = "GROUP",
@@ -90,12 +93,12 @@ pub(crate) struct Options {
     )]
     queue: Option<String>,
 
-    /// With --queue, allow a pipe as stdout. Records are accepted once its reader has read them,
-    /// even if it then fails; `queue work` accepts only the jobs that succeed
+    /// With --queue, allow stdout to be a pipe. A record is accepted once the next program has read
+    /// it, even if that program then fails. `queue work` accepts only jobs that succeed
     #[arg(long, requires = "queue")]
     accept_printed: bool,
 
-    /// The name by which `group describe` and `cluster clients` list it, and quotas find it
+    /// Client id, which appears in `group describe` and `cluster clients` and selects quotas
     #[arg(long, value_name = "NAME")]
     client_id: Option<String>,
 
@@ -109,7 +112,7 @@ pub(crate) struct Options {
     )]
     count: Option<u64>,
 
-    /// Only these partitions, separated by commas [default: all]
+    /// Read only these partitions, separated by commas [default: all]
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
@@ -117,26 +120,26 @@ pub(crate) struct Options {
     #[arg(short, long)]
     exit: bool,
 
-    /// Print only the last value of each key, then what changes; by default as '%k\t%v\n'
+    /// Print the latest value of each key, then each change; the default template is '%k\t%v\n'
     #[arg(long, conflicts_with = "group")]
     table: bool,
 
-    /// Print keys and values that name a schema of the registry as JSON
+    /// Print keys and values that have a schema id as JSON
     #[arg(long)]
     decode: bool,
 
-    /// The Protobuf message to choose for records that --decode finds ambiguous
+    /// The Protobuf message type to use when --decode finds a record ambiguous
     #[arg(long, value_name = "NAME", requires = "decode")]
     message: Option<String>,
     /// CSV, TSV: do not put a ' in front of cells that a spreadsheet would run as a formula
     #[arg(long)]
     exact: bool,
 
-    /// Skip unreadable batches with a note, instead of stopping
+    /// Skip unreadable batches with a warning instead of failing
     #[arg(long)]
     skip_unreadable: bool,
 
-    /// Skip records that were deleted before they were read with a note, instead of stopping
+    /// If records were deleted before they were read, skip them with a warning instead of failing
     #[arg(long, conflicts_with = "queue")]
     skip_deleted: bool,
 
@@ -148,9 +151,9 @@ pub(crate) struct Options {
     #[arg(long, value_name = "RACK")]
     rack: Option<String>,
 
-    /// How to print a record: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T
-    /// timestamp, %% and escapes such as \n; %v{json}, %v{base64} and %v{hex} encode. For
-    /// copies use --format json [default: '%v\n']
+    /// Output template: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T
+    /// timestamp, %% and escapes such as \n. %v{json}, %v{base64} and %v{hex} encode the value. To
+    /// copy records, use --format json instead [default: '%v\n']
     #[arg(short = 'f', long = "template", value_name = "TEMPLATE")]
     template: Option<FormatString>,
 }
@@ -345,7 +348,7 @@ impl Options {
 
     /// Refuses to begin at an offset whose record is deleted, unless such records may be skipped.
     fn check_not_deleted(&self, position: &Position, what: &str) -> Result<(), Failure> {
-        if self.skip_deleted || position.offset >= position.held.start {
+        if self.skip_deleted || position.losses.next_used(position.offset) >= position.held.start {
             return Ok(());
         }
         let why = format!(
@@ -362,13 +365,15 @@ impl Options {
     /// Where reading begins in each partition.
     async fn positions(&self, client: &Client, what: &str) -> Result<Vec<Position>, Failure> {
         let (admin, topic) = (client.admin().isolation(self.isolation), &self.topic);
-        let mut found = positions::find(&admin, what, topic, &self.partitions, self.offset).await?;
-        // The very last record is found without reading.
-        if let OffsetSpec::FromEnd(count @ 2..) = self.offset {
+        let mut found =
+            positions::find_without_reading(&admin, what, topic, &self.partitions, self.offset)
+                .await?;
+        if let OffsetSpec::FromEnd(count) = self.offset {
             let mut consumer = self.consumer_in_rack(client).skip_deleted();
             if self.skip_unreadable {
                 consumer = consumer.skip_unreadable(|_reported_when_printing| {});
             }
+            // The consumer that prints reports why a partition cannot be read.
             last_records::extend_over_gaps(&consumer, topic, &mut found, count).await;
         }
         Ok(found)
@@ -450,6 +455,7 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
         partition,
         held,
         offset,
+        ..
     } = position;
     if *offset < held.start {
         context.note(&format!(

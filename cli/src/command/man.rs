@@ -13,9 +13,11 @@ use highwater_commands::failure::Failure;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater man | man -l -                                read the page
-  highwater man ~/.local/share/man/man1                   install a page for each command
-  man highwater-topic-trim                                and read one of them")]
+  # Read the main page
+  highwater man | man -l -
+  # Install a page for each command, and read one
+  highwater man ~/.local/share/man/man1
+  man highwater-topic-trim")]
 pub(crate) struct Options {
     /// Write a page for each command into this directory, created if missing [default: print the
     /// main page]

@@ -21,7 +21,10 @@ pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> 
     let failure = explain(what, error);
     match error.unreadable() {
         Some(_) => failure
-            .remedy("if a disk has damaged it, this repairs it: highwater cluster scrub TOPIC")
+            .remedy(
+                "if a disk has corrupted the batch, this command repairs it: highwater cluster \
+                 scrub TOPIC",
+            )
             .remedy("later records can be read: add --skip-unreadable to skip such batches"),
         None if error.reason() == Reason::OffsetOutOfRange => failure.remedy(SKIP_DELETED),
         None => failure,

@@ -40,22 +40,29 @@ const LARGE_RECORD_BYTES: usize = 128 << 10;
 /// Options of `highwater produce`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+With --format json, csv or tsv, the input can be the output of `consume`, or any objects or rows.
+
 Examples:
-  highwater produce flights flights.log                  each line is a record
-  highwater produce flights -K '\\t' < keyed.tsv          the key ends at the first tab of the line
+  # Send one record with a key and a header
+  echo hello | highwater produce greetings -k me -H lang:en
+  # Send each line of a file as a record
+  highwater produce flights flights.log
+  # Use the text before the first tab as the key
+  highwater produce flights -K '\\t' < keyed.tsv
+  # Send each row or object as a JSON value
   highwater produce flights flights.csv --format csv --key-column carrier
+  highwater produce readings --format json --objects values < readings.json
+  # Encode JSON or CSV with a schema from the registry
   highwater produce orders --schema orders-value < orders.jsonl
   highwater produce orders orders.csv --format csv --schema orders-value
-  highwater produce readings --format json --objects values < readings.json
-  echo hello | highwater produce greetings -k me -H lang:en
-  highwater consume a -e --format json | highwater produce b --format json
-With --format json, csv or tsv the input is what `consume` prints, or any objects or rows.")]
+  # Copy a topic
+  highwater consume a -e --format json | highwater produce b --format json")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     topic: String,
 
-    /// Read this file; - or none for stdin
+    /// File to read; - for stdin [default: stdin]
     #[arg(value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: Option<PathBuf>,
 
@@ -65,7 +72,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     schemas: SchemaOptions,
 
-    /// A header for all records; may be repeated
+    /// Add a header to all records; may be repeated
     #[arg(
         short = 'H',
         long = "header",
@@ -74,16 +81,17 @@ pub(crate) struct Options {
     )]
     headers: Vec<(String, String)>,
 
-    /// Send to this partition [default: by key, or any without a key]
+    /// Send to this partition [default: chosen by key; records without a key go to another
+    /// partition after each batch]
     #[arg(short, long, allow_hyphen_values = true, value_parser = parse_partition)]
     #[arg(conflicts_with = "keep_partitions")]
     partition: Option<u32>,
 
-    /// Compress batches
+    /// Compression codec for batches
     #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
     compression: Codec,
 
-    /// When a record is acknowledged; with less than quorum it can be lost or stored twice
+    /// When a record is acknowledged. With less than quorum, records can be lost or stored twice
     #[arg(
         long,
         value_name = "WHEN",
@@ -105,7 +113,7 @@ enum When {
     /// On the leader's disk
     #[value(alias = "1")]
     Leader,
-    /// Taken in by the leader
+    /// Received by the leader
     #[value(alias = "0")]
     None,
 }

@@ -142,7 +142,7 @@ async fn a_mistyped_block_or_rule_is_not_called_in_force() {
         ("ada read topic secrte", "did you mean secret?"),
         ("ada read group a,b", "a comma does not separate"),
         ("ada read topic secret --host 0.0.0.0", "0.0.0.0/0?"),
-        ("admin read topic secret", "whom no deny rule binds"),
+        ("admin read topic secret", "so deny ACLs do not apply"),
     ] {
         guarded.assert_doubted(&format!("grant {rule} --deny"), note);
     }
@@ -239,7 +239,7 @@ async fn a_missing_rule_and_a_denied_describe_are_noted() {
     guarded.assert_in_force("grant ada read topic secret");
     guarded.assert_in_force("grant ada describe topic secret --deny");
     for (line, note) in [
-        ("revoke ada read topic order", "there is no such rule"),
+        ("revoke ada read topic order", "there is no such ACL"),
         ("explain ada read topic secret", "also need describe"),
     ] {
         let (status, _, notes) = guarded.run(line);
@@ -284,7 +284,7 @@ async fn explain_says_when_the_answer_depends_on_the_address() {
         ("write topic secret", 0, "it depends", "from 10.0.0.0/8"),
         ("write topic secret --from 10.0.0.1", 3, "no,", "deny"),
         ("read topic secret --from 127.0.0.1", 0, "yes,", "allow"),
-        ("delete topic secret", 3, "no:", "no rule"),
+        ("delete topic secret", 3, "no:", "no ACL"),
     ] {
         let (status, said, _) = guarded.run(&format!("explain ada {question}"));
         assert_eq!(status, expected, "{question}");

@@ -141,7 +141,7 @@ fn nobody_waits_for_records_that_a_repair_gave_up() {
         let group = client.consumer().group("g").topics(["t"]);
         let mut member = group.build().await.unwrap();
         assert_eq!(receive_all(&mut member).await, 2);
-        assert_eq!(member.position("t", 0), Some(Offset(3)));
+        assert_eq!(member.position("t", 0), Some(Offset(4)));
         member.close().await.unwrap();
     });
     let described = describe(&broker);
@@ -159,7 +159,7 @@ fn nobody_waits_for_records_that_a_repair_gave_up() {
     // waits for.
     produce(&broker, "three");
     let all = client(&broker, &["consume", "t", "-e", "-f", "%o %v\\n"]);
-    assert_eq!(run(all), "0 one\n1 two\n3 three\n");
+    assert_eq!(run(all), "0 one\n1 two\n4 three\n");
     let across_the_gap = ["consume", "t", "-e", "-o", "-2"];
     assert_eq!(run(client(&broker, &across_the_gap)), "two\nthree\n");
     run(client(&broker, &["group", "seek", "g", "--to", "2"]));

@@ -125,7 +125,7 @@ impl Drop for Follower {
 }
 
 #[test]
-fn an_import_can_keep_each_offset() {
+fn an_import_keeps_each_offset() {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(&source, "topic create orders -p 2");
     produce(&source, "-p 0", 0..20);
@@ -157,8 +157,7 @@ fn an_import_can_keep_each_offset() {
         let of = |it: &Value| [&it["log_start_offset"], &it["high_watermark"]].map(Value::as_u64);
         Vec::from_iter(partitions.as_array().unwrap().iter().map(of))
     };
-    // A later run keeps them without being told.
-    for (arguments, records) in [("orders --keep-offsets", 15), ("orders", 3)] {
+    for (arguments, records) in [("orders", 15), ("orders --keep-offsets", 3)] {
         let result = documents(import(&source, &target, arguments));
         assert_eq!(result[0][0]["records"], records);
         assert!(run(&target, "consume orders -e") == run(&source, "consume orders -e"));
@@ -167,7 +166,7 @@ fn an_import_can_keep_each_offset() {
         produce(&source, "-p 0", 25..28);
     }
 
-    // So does a topic that such a run begins.
+    // So does a topic that a later run begins.
     run(&source, "topic create orders2");
     let mut producer = command(&source, "produce orders2");
     let mut producer = producer.stdin(Stdio::piped()).spawn().unwrap();
@@ -178,9 +177,13 @@ fn an_import_can_keep_each_offset() {
     documents(import(&source, &target, "--regex orders.*"));
     assert!(run(&target, "consume orders2 -e") == run(&source, "consume orders2 -e"));
 
-    documents(import(&source, &target, "orders --prefix dense."));
+    documents(import(
+        &source,
+        &target,
+        "orders --prefix dense. --renumber",
+    ));
     let again = import(&source, &target, "orders --prefix dense. --keep-offsets");
-    assert_fails(again, 1, "the copy was begun without --keep-offsets");
+    assert_fails(again, 1, "the copy has renumbered offsets");
 }
 
 #[test]
@@ -276,7 +279,7 @@ fn a_standby_writes_its_lag_to_a_file() {
     }
 }
 
-fn copies_records_configs_and_groups(copy: Direction) {
+fn copies_records_configs_and_groups(copy: Direction, group_offset: u64) {
     let (source, target) = (DevBroker::ephemeral(), DevBroker::ephemeral());
     run(
         &source,
@@ -303,7 +306,7 @@ fn copies_records_configs_and_groups(copy: Direction) {
         assert_eq!(result, [expected]);
     }
     assert_same(&source, &target, 100);
-    assert_eq!(committed(&target), [16; 5]);
+    assert_eq!(committed(&target), [group_offset; 5]);
     let described = run(&target, "topic describe orders")[0].to_string();
     assert!(described.contains("123456789"), "{described}");
 }
@@ -360,12 +363,12 @@ fn follows_through_leader_changes_and_restarts(copy: Direction) {
 
 #[test]
 fn import_copies_records_configs_and_groups() {
-    copies_records_configs_and_groups(import);
+    copies_records_configs_and_groups(import, 26);
 }
 
 #[test]
 fn export_copies_records_configs_and_groups() {
-    copies_records_configs_and_groups(export);
+    copies_records_configs_and_groups(export, 16);
 }
 
 #[test]
@@ -415,7 +418,11 @@ fn a_plain_password_is_sent_without_tls_only_on_request() {
             command
         };
         assert_fails(copy(""), 2, "--kafka-insecure");
-        assert_fails(copy("--kafka-insecure"), 1, "takes no login");
+        assert_fails(
+            copy("--kafka-insecure"),
+            1,
+            "does not accept authentication",
+        );
     }
 }
 

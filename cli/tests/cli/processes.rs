@@ -235,7 +235,7 @@ fn an_absent_broker_is_told_of_and_so_is_its_return() {
 
     broker.kill();
     writeln!(input, "two").unwrap();
-    let absence = format!("no broker answers at {address} (Connection refused); waiting");
+    let absence = format!("no broker responds at {address} (Connection refused); waiting");
     assert_eq!(consumed.next().unwrap(), absence);
     let line = produced.next().unwrap();
     assert!(line.starts_with(&absence), "{line}");

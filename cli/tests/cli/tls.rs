@@ -102,7 +102,7 @@ async fn a_profile_logs_in_to_its_own_cluster_only() {
         &format!("profile create p --brokers {}", broker.address()),
         "is used",
     );
-    says("whoami", "requires a login");
+    says("whoami", "requires authentication");
     says("whoami --local data", "User:local");
     says(
         "whoami --local admin",

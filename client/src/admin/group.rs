@@ -31,6 +31,9 @@ pub struct GroupCommits {
     pub of_deleted_topics: usize,
     /// The partitions for which a transaction has staged a newer offset and does not end at once.
     pub unstable: BTreeSet<GroupPartition>,
+    /// Changes whenever a recovery or a repair may have undone commits of the group's coordinator.
+    /// It is 0 if none has.
+    pub loss_epoch: u64,
 }
 
 /// A group's last commit in a partition.
@@ -118,6 +121,7 @@ impl Admin {
         let answer = self.fetch_all_offsets(group).await?;
         let mut commits = GroupCommits {
             unstable: places(answer.unstable),
+            loss_epoch: answer.loss_epoch,
             ..GroupCommits::default()
         };
         for found in answer.offsets {

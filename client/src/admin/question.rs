@@ -63,7 +63,7 @@ impl Silence {
     /// The cause, for brackets.
     pub fn why(&self) -> &str {
         match self {
-            Self::Mute => "it takes connections and does not answer",
+            Self::Mute => "it accepts connections and does not respond",
             Self::Refusing(problem) | Self::Forbidden(problem) | Self::Failed(problem) => problem,
         }
     }
@@ -73,10 +73,10 @@ impl Silence {
 impl fmt::Display for Silence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Mute => f.write_str("takes connections and does not answer"),
+            Self::Mute => f.write_str("accepts connections and does not respond"),
             Self::Forbidden(problem) => write!(f, "refuses: {problem}"),
             Self::Refusing(problem) | Self::Failed(problem) => {
-                write!(f, "does not answer ({problem})")
+                write!(f, "does not respond ({problem})")
             }
         }
     }

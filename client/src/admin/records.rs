@@ -7,9 +7,15 @@ use highwater_proto::{ApiError, Offset, Reason, boxed, v1};
 use super::Admin;
 use crate::offsets::{self, FoundOffset, StartOffset};
 use crate::rpc;
-use crate::{Error, Isolation};
+use crate::{Error, Isolation, Losses};
 
 impl Admin {
+    /// A consumer with this admin's connections and isolation.
+    #[cfg(feature = "tools")]
+    pub fn consumer(&self) -> crate::ConsumerBuilder {
+        crate::ConsumerBuilder::new(self.cluster.clone()).isolation(self.isolation)
+    }
+
     /// The offset after a partition's last record, including those of open transactions.
     ///
     /// # Errors
@@ -21,6 +27,17 @@ impl Admin {
             .find_offset(topic, partition, StartOffset::Latest)
             .await?
             .offset)
+    }
+
+    /// The offsets that a partition has skipped because their records may be lost, as its leader
+    /// knows them. A program that keeps results of its records compares the [`Losses::epoch`].
+    ///
+    /// # Errors
+    /// As [`Admin::find_offset`].
+    #[boxed]
+    pub async fn losses(&self, topic: &str, partition: u32) -> Result<Losses, Error> {
+        let found = offsets::end_and_losses(&self.cluster, topic, partition, self.isolation);
+        Ok(found.await?.1)
     }
 
     /// Waits until the transactions that are open in a partition have ended there. One may be
@@ -73,12 +90,46 @@ impl Admin {
                     Some(outcome) => Ok(Offset(outcome.log_start_offset)),
                     None => Err(ApiError::new(
                         Reason::UnknownServerError,
-                        "the broker answered nothing for the partition",
+                        "the broker returned nothing for the partition",
                     )),
                 }
             }
         };
         offsets::at_leader(&self.cluster, topic, partition, trim).await
+    }
+
+    /// Has a partition whose log ends at the first of `offsets` continue after them, as after a
+    /// loss. It succeeds if they are skipped already.
+    ///
+    /// # Errors
+    /// `OFFSET_OUT_OF_RANGE` if the log ends elsewhere; `INVALID_REQUEST` for more than 4 * 10^12
+    /// offsets; those of a write to the topic.
+    #[cfg(feature = "tools")]
+    #[boxed]
+    pub async fn skip_offsets(
+        &self,
+        topic: &str,
+        partition: u32,
+        offsets: std::ops::Range<u64>,
+    ) -> Result<(), Error> {
+        let request = v1::SkipOffsetsRequest {
+            partition: Some(v1::TopicPartition {
+                topic: topic.to_owned(),
+                partition,
+                ..v1::TopicPartition::default()
+            }),
+            start_offset: offsets.start,
+            end_offset: offsets.end,
+            override_owner: self.override_owner,
+        };
+        let skip = |channel| {
+            let request = self.cluster.request(request.clone());
+            async move {
+                rpc::send(channel, request).await?;
+                Ok(())
+            }
+        };
+        offsets::at_leader(&self.cluster, topic, partition, skip).await
     }
 
     /// Finds an offset of a partition: its first, its next, or the first at or after a time.

@@ -100,12 +100,7 @@ impl Admin {
         let response = self.call(Route::Any(Repeat::Safe), &request).await?;
         let mut topic: TopicDescription = decode(response)?;
         let metadata = self.cluster.refresh(&[name.to_owned()]).await?;
-        let leader_here = |partition: &PartitionDescription| {
-            let leads = partition.replica.as_ref()?.state == ReplicaState::Leading;
-            partition.leader.filter(|_| leads)
-        };
-        let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
-        let leaders: BTreeSet<u32> = led_elsewhere.filter_map(|p| p.leader).collect_tree();
+        let leaders = other_leaders(&topic);
         let down = metadata.down.clone();
         // The metadata is not held while waiting: each update meanwhile would copy all topics.
         let asked = leaders.into_iter().map(move |leader| {
@@ -122,18 +117,39 @@ impl Admin {
                 Some((leader, decode::<TopicDescription, _>(described).ok()?))
             }
         });
-        let mut answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        answers.retain(|(_, described)| described.id == topic.id);
-        for (number, partition) in topic.partitions.iter_mut().enumerate() {
-            let there = answers.iter().filter_map(|(broker, described)| {
-                Some((Some(*broker), described.partitions.get(number)?))
-            });
-            // Of equal views the last wins.
-            let views = there.chain([(leader_here(partition), &*partition)]);
-            if let Some(view) = prevailing_view(views, |id| !down.contains(&BrokerId(id))) {
-                *partition = view;
-            }
-        }
+        let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        add_leaders_views(&mut topic, answers, |id| !down.contains(&BrokerId(id)));
         Ok(topic)
+    }
+}
+
+/// The leader of a partition, if that is the broker that has described it.
+fn leader_here(partition: &PartitionDescription) -> Option<u32> {
+    let leads = partition.replica.as_ref()?.state == ReplicaState::Leading;
+    partition.leader.filter(|_| leads)
+}
+
+/// The brokers that lead partitions of a topic, except the broker that has described it.
+pub(super) fn other_leaders(topic: &TopicDescription) -> BTreeSet<u32> {
+    let led_elsewhere = topic.partitions.iter().filter(|p| leader_here(p).is_none());
+    led_elsewhere.filter_map(|p| p.leader).collect_tree()
+}
+
+/// Replaces each partition's description with its leader's, if that is among the `answers`.
+pub(super) fn add_leaders_views(
+    topic: &mut TopicDescription,
+    mut answers: Vec<(u32, TopicDescription)>,
+    is_up: impl Fn(u32) -> bool,
+) {
+    answers.retain(|(_, described)| described.id == topic.id);
+    for (number, partition) in topic.partitions.iter_mut().enumerate() {
+        let there = answers.iter().filter_map(|(broker, described)| {
+            Some((Some(*broker), described.partitions.get(number)?))
+        });
+        // Of equal views the last wins.
+        let views = there.chain([(leader_here(partition), &*partition)]);
+        if let Some(view) = prevailing_view(views, &is_up) {
+            *partition = view;
+        }
     }
 }

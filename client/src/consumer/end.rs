@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use highwater_proto::{CollectTree as _, Offset, TopicPartition};
 
 use super::{Consumer, Received};
-use crate::{ConsumedRecord, Error, StartOffset, offsets};
+use crate::{ConsumedRecord, Error, Losses, StartOffset, offsets};
 
 /// The maximum number of concurrent offset lookups.
 const LOOKUPS_AT_ONCE: usize = 32;
@@ -56,14 +56,16 @@ impl Consumer {
     }
 
     /// The number of offsets between the position and the end, for each partition whose position
-    /// is known. Offsets of compacted and aborted records count too. This asks the brokers.
+    /// is known. Offsets of compacted and aborted records count too, but not those that were
+    /// skipped after a loss. This asks the brokers.
     ///
     /// # Errors
     /// A partition's leader cannot be reached.
     pub async fn lag(&self) -> Result<BTreeMap<TopicPartition, u64>, Error> {
-        let lags = self.find_ends().await?.into_iter().filter_map(|(of, end)| {
+        let ends = self.find_ends_and_losses().await?;
+        let lags = ends.into_iter().filter_map(|(of, end, losses)| {
             let position = self.position(&of.topic, of.partition)?;
-            Some((of, end.0.saturating_sub(position.0)))
+            Some((of, losses.records_in(position.0..end.0)))
         });
         Ok(lags.collect_tree())
     }
@@ -74,23 +76,27 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::lag`].
     pub async fn is_caught_up(&self) -> Result<bool, Error> {
-        let mut ends = self.find_ends().await?.into_iter();
-        Ok(ends.all(|(of, end)| self.position(&of.topic, of.partition) >= Some(end)))
+        let mut ends = self.find_ends_and_losses().await?.into_iter();
+        Ok(ends.all(|(of, end, losses)| {
+            let position = self.position(&of.topic, of.partition);
+            position.is_some_and(|position| losses.next_used(position.0) >= end.0)
+        }))
     }
 
     async fn find_ends(&self) -> Result<Ends, Error> {
+        let ends = self.find_ends_and_losses().await?.into_iter();
+        Ok(ends.map(|(of, end, _)| (of, end)).collect_tree())
+    }
+
+    async fn find_ends_and_losses(&self) -> Result<Vec<(TopicPartition, Offset, Losses)>, Error> {
         let mut lookups = Vec::new();
         for (_, of) in self.partitions() {
             lookups.push(async move {
-                let end = offsets::find(
-                    &self.cluster,
-                    &of.topic,
-                    of.partition,
-                    StartOffset::Latest,
-                    self.shared.isolation,
-                );
-                let end = end.await?.offset;
-                Ok::<_, Error>((of, end))
+                let isolation = self.shared.isolation;
+                let (end, losses) =
+                    offsets::end_and_losses(&self.cluster, &of.topic, of.partition, isolation)
+                        .await?;
+                Ok::<_, Error>((of, end, losses))
             });
         }
         stream::iter(lookups)

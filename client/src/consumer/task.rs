@@ -90,7 +90,7 @@ impl Task {
         let (reason, cause) = match (metadata.leader(&topic, partition), refusal) {
             (Some((_, address)), Some(refusal)) => (
                 refusal.reason,
-                format!("its leader at {address} answers \"{}\"", refusal.message),
+                format!("its leader at {address} responds \"{}\"", refusal.message),
             ),
             (Some((_, address)), None) => (
                 Reason::BrokerNotAvailable,

@@ -150,13 +150,25 @@ impl MemberHandle {
         &self,
         partitions: &[TopicPartition],
     ) -> Result<Vec<OffsetCommit>, Error> {
+        Ok(self.committed_and_loss_epoch(partitions).await?.0)
+    }
+
+    /// As [`Self::committed`], with the [loss epoch](crate::GroupCommits::loss_epoch) of the
+    /// coordinator that has answered.
+    ///
+    /// # Errors
+    /// The coordinator cannot be reached, or a partition does not exist.
+    pub async fn committed_and_loss_epoch(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<(Vec<OffsetCommit>, u64), Error> {
         let group = self.shared.membership().group().to_owned();
         let names = partitions
             .iter()
             .map(|of| crate::groups::named(&of.topic, of.partition));
         let fetched = self.cluster.fetch_offsets(&group, names.collect()).await?;
         let mut offsets = Vec::new();
-        for (partition, fetched) in partitions.iter().zip(fetched) {
+        for (partition, fetched) in partitions.iter().zip(fetched.offsets) {
             crate::groups::of_partition(fetched.partition.as_ref(), fetched.error)?;
             offsets.extend(fetched.offset.map(|offset| OffsetCommit {
                 partition: partition.clone(),
@@ -164,7 +176,7 @@ impl MemberHandle {
                 metadata: fetched.metadata,
             }));
         }
-        Ok(offsets)
+        Ok((offsets, fetched.loss_epoch))
     }
 
     /// Commits offsets of owned partitions without a transaction.

@@ -246,7 +246,7 @@ async fn committed(
 ) -> Result<Vec<Option<u64>>, Error> {
     let group = shared.membership().group().to_owned();
     let answer = cluster.fetch_offsets(&group, partitions.iter().map(named).collect());
-    let offsets = answer.await?.into_iter().zip(partitions);
+    let offsets = answer.await?.offsets.into_iter().zip(partitions);
     let offset = |(found, owned): (v1::CommittedOffset, &Owned)| match found.error {
         None => Ok(found.offset),
         Some(error) => Err(Error::Partition {

@@ -237,7 +237,10 @@ impl Task {
             .retain(|_, connection| connection.id != hung);
         let error = ApiError::new(
             Reason::RequestTimedOut,
-            format!("no answer within {} s", self.request_timeout.as_secs_f64()),
+            format!(
+                "no response within {} s",
+                self.request_timeout.as_secs_f64()
+            ),
         );
         self.shared
             .settle(|core| core.disconnected(now, hung, &error, true));

@@ -158,7 +158,7 @@ impl Call {
                     }
                     None if runs.is_empty() => (Ok(HashMap::new()), None),
                     None => {
-                        let problem = "the broker answered nothing about the verdicts";
+                        let problem = "the broker did not respond to the acknowledgements";
                         (
                             Err(ApiError::new(Reason::UnknownServerError, problem)),
                             None,

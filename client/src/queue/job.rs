@@ -95,7 +95,7 @@ impl Job {
 /// `INVALID_RECORD_STATE` if the lock has ended, or why the last attempt failed. The record may
 /// then be delivered again. The worker goes on.
 #[derive(Debug)]
-#[must_use = "a verdict holds only once it is confirmed; to go on without waiting, drop this"]
+#[must_use = "the broker may not have confirmed this yet; to continue without waiting, drop it"]
 pub struct Confirmation(oneshot::Receiver<Result<(), Error>>);
 
 impl Future for Confirmation {

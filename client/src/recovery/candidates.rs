@@ -24,6 +24,9 @@ pub(super) enum Kind {
     Added,
     /// One that was stopped for a rebuild.
     Replaced,
+    /// One that a repair has taken out of its group. It has holes, so it is kept only if no other
+    /// is left or the operator has chosen it.
+    Repaired,
     /// One that has failed, and that the operator has chosen.
     Failed,
 }
@@ -39,13 +42,16 @@ pub(super) fn candidates<'a>(
     let mut all = Vec::new();
     for &(broker, report) in known {
         let kind = match election.standing(broker) {
+            Standing::Failed if report.replica.as_ref().is_some_and(|it| it.is_repaired) => {
+                Kind::Repaired
+            }
             Standing::Failed if report.replica.as_ref().is_some_and(is_chosen) => Kind::Failed,
             Standing::Votes if place(broker).is_some() => Kind::Placed,
             _ => Kind::Added,
         };
         for (kind, state) in [(kind, &report.replica), (Kind::Replaced, &report.replaced)] {
             let state = state.as_ref().filter(|it| match kind {
-                Kind::Placed | Kind::Failed => true,
+                Kind::Placed | Kind::Repaired | Kind::Failed => true,
                 Kind::Added | Kind::Replaced => it.failure.is_empty() && it.last_index > 0,
             });
             all.extend(state.map(|state| Candidate {
@@ -63,7 +69,10 @@ pub(super) fn candidates<'a>(
 
 /// The one to keep. Among replicas with the same end an undamaged one wins, and then the first.
 pub(super) fn best<'a>(all: &[Candidate<'a>]) -> Option<Candidate<'a>> {
-    let rank = |it: &Candidate<'_>| (it.is_chosen, end(it.state), !it.state.is_damaged);
+    let rank = |it: &Candidate<'_>| {
+        let is_whole = it.kind != Kind::Repaired;
+        (it.is_chosen, is_whole, end(it.state), !it.state.is_damaged)
+    };
     all.iter().copied().rev().max_by_key(rank)
 }
 

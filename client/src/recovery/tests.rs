@@ -75,6 +75,23 @@ fn a_failed_replica_on_a_broker_that_is_up_is_told_from_one_that_is_gone() {
 }
 
 #[test]
+fn a_repaired_replica_has_no_vote_and_is_kept_if_it_is_chosen_or_the_last() {
+    let repaired = holds(3, 9).map(|state| v1::ReplicaState {
+        failure: "a repair has given up entries".to_owned(),
+        is_repaired: true,
+        ..state
+    });
+    let states = [(1, repaired), (2, holds(3, 8))];
+    let both = answers(&[1, 2, 3], &states);
+    assert_eq!(survivor(&both), Some((2, vec![1, 3])));
+    let chosen = super::plan(&both, &[39]).remove(0);
+    assert_eq!((chosen.kept_log(), chosen.failure), (Some(39), None));
+    let alone = answers(&[1, 2, 3], &states[..1]);
+    assert_eq!(survivor(&alone), Some((1, vec![2, 3])));
+    assert!(!plan(&alone)[0].is_lossless);
+}
+
+#[test]
 fn a_majority_that_is_left_gives_up_nothing() {
     let states = [(1, holds(3, 9)), (2, holds(3, 8))];
     assert_eq!(survivor(&answers(&[1, 2, 3], &states)), None);
@@ -146,7 +163,7 @@ fn a_replica_that_a_move_has_removed_is_kept_if_the_one_that_stays_has_failed() 
         })
     };
     let states = [
-        (1, state(9, "the journal is damaged")),
+        (1, state(9, "the journal is corrupt")),
         (2, state(7, "")),
         (3, state(8, "")),
     ];

@@ -35,6 +35,7 @@ methods! {
     admin_service {
         CREATE_TOPIC(CreateTopicRequest) -> CreateTopicResponse;
         DESCRIBE_TOPIC(DescribeTopicRequest) -> DescribeTopicResponse;
+        DESCRIBE_TOPICS(DescribeTopicsRequest) -> DescribeTopicsResponse;
         ALTER_TOPIC(AlterTopicRequest) -> AlterTopicResponse;
         DELETE_TOPIC(DeleteTopicRequest) -> DeleteTopicResponse;
         ADD_PARTITIONS(AddPartitionsRequest) -> AddPartitionsResponse;
@@ -85,6 +86,7 @@ methods! {
     recovery_service {
         DESCRIBE_LEADERLESS(DescribeLeaderlessRequest) -> DescribeLeaderlessResponse;
         RECOVER_PARTITION(RecoverPartitionRequest) -> RecoverPartitionResponse;
+        SKIP_OFFSETS(SkipOffsetsRequest) -> SkipOffsetsResponse;
     }
     #[cfg(feature = "tools")]
     remote_service {

@@ -200,7 +200,7 @@ impl Decoder {
         let json = match self.json(record, part).await? {
             Some((_, json)) => json,
             None if bytes_of(record, part).is_none() => "null".to_owned(),
-            None => return Err(record.undecodable(format!("its {part} names no schema"))),
+            None => return Err(record.undecodable(format!("its {part} has no schema id"))),
         };
         serde_json::from_str(&json).map_err(|why| record.undecodable(why))
     }

@@ -34,7 +34,7 @@ pub enum Error {
         most: usize,
     },
     /// The change does not fit into one entry of the controller's log.
-    #[error("one change adds and removes at most {most} rules: change them in several steps")]
+    #[error("one change adds and removes at most {most} ACLs: change them in several steps")]
     ChangeTooLarge {
         /// The limit.
         most: usize,

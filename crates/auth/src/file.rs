@@ -68,7 +68,7 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> io::Result<String> {
     let (units, rest) = bytes.as_chunks();
     let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(unit)).collect();
     let text = text.ok().filter(|_| rest.is_empty());
-    text.ok_or_else(|| invalid("the file is damaged UTF-16: save it as UTF-8".to_owned()))
+    text.ok_or_else(|| invalid("the file is corrupt UTF-16: save it as UTF-8".to_owned()))
 }
 
 fn invalid(problem: String) -> io::Error {
@@ -99,7 +99,7 @@ mod tests {
         }
         for (content, told) in [
             (b"a\np\xe4".to_vec(), "line 2 is not UTF-8"),
-            (b"\xff\xfea\0b".to_vec(), "damaged UTF-16"),
+            (b"\xff\xfea\0b".to_vec(), "corrupt UTF-16"),
             (vec![b'x'; 1025], "larger than 1 KiB"),
         ] {
             let error = read(content).unwrap_err();

@@ -39,12 +39,12 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] tls::Error),
     /// A list cannot be parsed.
-    #[error("its revocation list {0} is damaged: get it again from the authority")]
+    #[error("its revocation list {0} is corrupt: get it again from the CA")]
     Damaged(usize),
     /// A list has a meaning that is not understood.
     #[error(
         "its revocation list {0} is a delta list, an indirect list or has an unknown critical \
-         extension: use the complete list of each authority"
+         extension: use the complete list of each CA"
     )]
     Unsupported(usize),
 }

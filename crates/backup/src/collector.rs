@@ -141,7 +141,7 @@ pub fn claim(
 ) -> Result<(), Error> {
     let text = format!(
         "Highwater cluster {own} needs the objects of this cluster, which therefore deletes none. \
-         Delete this object only if {own} is gone for good.\n"
+         Delete this object only if {own} is permanently gone.\n"
     );
     let mut others = origins.into_iter().filter(|origin| *origin != own);
     others.try_for_each(|origin| objects.put(&claim_path(origin, own), text.clone().into()))

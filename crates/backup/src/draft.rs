@@ -62,10 +62,12 @@ impl Draft {
             writer.add(entry)?;
         }
         for (partition, name) in missing.iter().take(MOST_NAMED) {
-            flaws.push(match stale.contains_key(partition) {
-                true => format!("{name} is as in an earlier point"),
-                false => format!("{name} is in no point, and comes back empty"),
-            });
+            let flaw = if stale.contains_key(partition) {
+                format!("{name} is unchanged from an earlier restore point")
+            } else {
+                format!("{name} is in no restore point, and is restored empty")
+            };
+            flaws.push(flaw);
         }
         if let Some(more) = missing.len().checked_sub(MOST_NAMED).filter(|it| *it > 0) {
             flaws.push(format!("{more} more were not captured"));

@@ -127,15 +127,19 @@ impl Records {
         !(self.is_cleaned && first.is_some_and(|first| first <= self.state.offsets().start))
     }
 
-    /// The number of offsets that a restore brings back.
-    pub fn count(&self) -> u64 {
-        let offsets = self.state.offsets();
-        let end = if self.is_left_out {
+    /// The offset after the last record that a restore brings back.
+    pub fn end(&self) -> Offset {
+        if self.is_left_out {
             self.tail_start()
         } else {
-            offsets.end
-        };
-        end.0.saturating_sub(offsets.start.0)
+            self.state.offsets().end
+        }
+    }
+
+    /// The number of offsets that a restore brings back, without the skipped ones.
+    pub fn count(&self) -> u64 {
+        let start = self.state.offsets().start;
+        self.state.losses().records_in(start.0..self.end().0)
     }
 
     /// An estimate of their bytes.

@@ -57,6 +57,6 @@ pub(crate) fn checked(path: String) -> Result<String, String> {
     let is_plain = |it: u8| it.is_ascii_alphanumeric() || b"-/".contains(&it);
     match point_at(&path).is_some() && path.bytes().all(is_plain) {
         true => Ok(path),
-        false => Err("it names an object outside of the points".to_owned()),
+        false => Err("it names an object outside the restore points".to_owned()),
     }
 }

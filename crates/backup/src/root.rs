@@ -71,7 +71,7 @@ impl Root {
         read(objects, &layout::path_in(ROOTS, id), None, |bytes| {
             let root = Self::decode(&bytes)?;
             let is_own = root.id == id;
-            (is_own.then_some(root)).ok_or_else(|| "it is that of another point".to_owned())
+            (is_own.then_some(root)).ok_or_else(|| "it belongs to another restore point".to_owned())
         })
     }
 

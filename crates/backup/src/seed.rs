@@ -6,6 +6,8 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use highwater_consensus::machine::NewEntry;
+use highwater_partition::{PointState, RestoreGap, RestoredState};
 use highwater_storage::{Cleaned, FrameKind, NewFrame, Offset, RaftIndex, StagedFrom, Term};
 
 use crate::entry::{Contents, Entry, Records};
@@ -14,8 +16,8 @@ use crate::objects::{Error, Objects};
 /// The index before the first frame. It is not 0, or a later replica would take the frames for
 /// the group's whole history.
 const BEFORE: RaftIndex = RaftIndex(1);
-/// Frames that stand for records which were left out. No log has as many offsets as they can take.
-const MOST_HOLES: usize = 1 << 16;
+/// No log has so many offsets. It bounds the frames that stand for records which were left out.
+const MOST_LEFT_OUT: u64 = 1 << 48;
 
 /// What a restored partition or coordinator begins with.
 #[derive(Clone, Copy, Debug)]
@@ -74,13 +76,15 @@ impl<'a> Seed<'a> {
         }
     }
 
-    /// Loads the frames, and gives them to `append` in order.
+    /// Loads the frames, and gives them to `append` in order. A partition skips the `gap` after
+    /// them. A coordinator has no offsets, so it must be given none.
     ///
     /// # Errors
     /// Those of the bucket, and of `append`.
     pub fn sow(
         self,
         objects: &dyn Objects,
+        gap: Option<RestoreGap>,
         mut append: impl FnMut(&[NewFrame]) -> Result<(), Error>,
     ) -> Result<Sown, Error> {
         let begins = self.begins();
@@ -92,36 +96,34 @@ impl<'a> Seed<'a> {
             }
             append(&frames)
         };
-        let (offsets, snapshot) = match self.0.map(|entry| &entry.contents) {
-            None => (end..end, Bytes::new()),
-            Some(Contents::Groups(snapshot)) => (end..end, snapshot.clone()),
+        let mut aborted = Vec::new();
+        let state = match self.0.map(|entry| &entry.contents) {
+            None => gap.map(|_| PointState::of_offsets(begins.term_before, end..end)),
+            Some(Contents::Groups(_)) => None,
             Some(Contents::Records(records)) => {
-                let mut aborted = Vec::new();
                 for piece in &records.pieces {
                     let (frames, footer) = piece.open(objects)?;
                     give(frames.into_iter().map(NewFrame::from).collect())?;
                     aborted.push(footer.aborted);
                     end = piece.object.span.offsets.end;
                 }
-                let state = records.state.clone();
-                let (last_term, hole) = (state.term, end..state.offsets().end);
+                Some(records.state.clone())
+            }
+        };
+        let (offsets, snapshot) = match (state, self.0.map(|entry| &entry.contents)) {
+            (Some(state), _) => {
                 let unusable = |reason| Error::lost("with its state", reason);
-                let restored = state.restored(&aborted).map_err(unusable)?;
-                let holes = holes(hole).map_err(unusable)?.into_iter();
-                let holes = holes.map(|count| (FrameKind::Lost, count, Bytes::new()));
-                let aborts = restored.aborts.into_iter();
-                let aborts = aborts.map(|marker| (FrameKind::Batch, 1, marker));
-                let frame = |(kind, offset_count, payload)| NewFrame {
-                    index: BEFORE,
-                    term: last_term,
-                    kind,
-                    offset_count,
-                    max_timestamp_ms: -1,
-                    payload,
-                };
-                give(holes.chain(aborts).map(frame).collect())?;
+                let last_term = state.term;
+                let left_out = state.offsets().end.0.saturating_sub(end.0);
+                if left_out > MOST_LEFT_OUT {
+                    return Err(unusable("it has too many offsets".to_owned()));
+                }
+                let restored = state.restored(&aborted, gap).map_err(unusable)?;
+                give(last_frames(last_term, left_out, &restored))?;
                 (restored.offsets, restored.snapshot)
             }
+            (None, Some(Contents::Groups(snapshot))) => (end..end, snapshot.clone()),
+            (None, _) => (end..end, Bytes::new()),
         };
         Ok(Sown {
             index,
@@ -133,16 +135,22 @@ impl<'a> Seed<'a> {
     }
 }
 
-/// The offset counts of the frames that stand for these offsets.
-fn holes(mut offsets: Range<Offset>) -> Result<Vec<u32>, String> {
-    let mut counts = Vec::new();
-    while !offsets.is_empty() {
-        if counts.len() == MOST_HOLES {
-            return Err("it has too many offsets".to_owned());
-        }
-        let count = u32::try_from(offsets.end.0 - offsets.start.0).unwrap_or(u32::MAX);
-        offsets.start = offsets.start.plus(count);
-        counts.push(count);
-    }
-    Ok(counts)
+/// The frames after those in the bucket: the offsets of records that the point has `left_out`, the
+/// markers that abort its open transactions, and the gap. They have no indexes yet.
+fn last_frames(term: Term, left_out: u64, restored: &RestoredState) -> Vec<NewFrame> {
+    let frame = |kind, offset_count, payload| NewFrame {
+        index: BEFORE,
+        term,
+        kind,
+        offset_count,
+        max_timestamp_ms: -1,
+        payload,
+    };
+    let lost = |entry: NewEntry| frame(FrameKind::Lost, entry.kind.offset_count(), Bytes::new());
+    let abort = |marker: &Bytes| frame(FrameKind::Batch, 1, marker.clone());
+    NewEntry::skipping(left_out)
+        .map(lost)
+        .chain(restored.aborts.iter().map(abort))
+        .chain(NewEntry::skipping(restored.skipped).map(lost))
+        .collect()
 }

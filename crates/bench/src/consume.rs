@@ -42,7 +42,7 @@ pub struct Options {
     #[serde(flatten)]
     records: records::Options,
 
-    /// Fill a new topic with this many bytes of values
+    /// Bytes of record values to write to a new topic before the measurement
     #[arg(
         long,
         value_name = "BYTES",
@@ -51,7 +51,7 @@ pub struct Options {
     )]
     fill_size: Size,
 
-    /// Number of consumers; they share the partitions
+    /// Number of consumers. The partitions are divided among them
     #[arg(
         long,
         value_name = "COUNT",

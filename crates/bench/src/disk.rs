@@ -14,7 +14,7 @@ use crate::probe::{self, Limits, Measured};
 /// Options of `highwater bench disk`.
 #[derive(Debug, Args)]
 pub struct Options {
-    /// Measure the disk under this directory
+    /// Measure the disk that holds this directory
     #[arg(long, value_name = "DIR", default_value = ".")]
     data_dir: PathBuf,
 

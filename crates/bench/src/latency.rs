@@ -39,7 +39,7 @@ pub struct Options {
     #[serde(flatten)]
     records: records::Options,
 
-    /// Records per second in the end-to-end part
+    /// Records per second in the end-to-end measurement
     #[arg(
         long,
         value_name = "RECORDS",
@@ -49,7 +49,7 @@ pub struct Options {
     )]
     rate: u64,
 
-    /// How long one record in flight is measured [default: --duration]
+    /// Duration of the first measurement, which sends one record at a time [default: --duration]
     #[arg(long, value_name = "TIME", help_heading = "Load")]
     #[serde(
         rename = "alone_duration_seconds",
@@ -57,7 +57,7 @@ pub struct Options {
     )]
     alone_duration: Option<Time>,
 
-    /// List the slowest records of the end-to-end part, with what held them up
+    /// List the slowest records of the end-to-end measurement, and what delayed them
     #[arg(long, help_heading = "Load")]
     timeline: bool,
 

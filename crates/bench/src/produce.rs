@@ -46,7 +46,7 @@ pub struct Options {
     #[serde(flatten)]
     records: records::Options,
 
-    /// Number of producers, each with a connection of its own
+    /// Number of producers, each with its own connection
     #[arg(
         long,
         value_name = "COUNT",
@@ -56,7 +56,8 @@ pub struct Options {
     )]
     producers: u32,
 
-    /// Batches that each producer keeps unacknowledged; at most 16 of one partition are in flight
+    /// Maximum number of unacknowledged batches per producer. At most 16 batches per partition are
+    /// in flight
     #[arg(
         long,
         value_name = "COUNT",
@@ -66,7 +67,7 @@ pub struct Options {
     )]
     in_flight: u32,
 
-    /// Use producers that are not idempotent, which allows 64 batches of a partition in flight
+    /// Disable idempotence, which allows 64 batches in flight per partition
     #[arg(long, help_heading = "Load")]
     no_idempotence: bool,
 
@@ -79,7 +80,7 @@ pub struct Options {
     )]
     rate: Option<u64>,
 
-    /// With --rate: how long a batch waits for more records
+    /// How long a batch waits for more records. Requires --rate
     #[arg(
         long,
         value_name = "TIME",
@@ -90,7 +91,8 @@ pub struct Options {
     #[serde(rename = "linger_seconds")]
     linger: Time,
 
-    /// Send prebuilt batches without the client's producer, to measure the broker's limit
+    /// Bypass the client's producer and send prebuilt batches, to measure the broker's maximum
+    /// throughput
     #[arg(long, conflicts_with = "rate", help_heading = "Load")]
     raw: bool,
 

@@ -217,7 +217,7 @@ impl Stream {
             for outcome in response.outcomes {
                 let place = usize::try_from(outcome.correlation_id).unwrap_or(usize::MAX);
                 let Some(at) = sent_at.get(place) else {
-                    return Err(tonic::Status::internal("an answer to nothing"));
+                    return Err(tonic::Status::internal("a response without a request"));
                 };
                 self.count(tally, *at, now, outcome.outcome);
                 free.push(place);

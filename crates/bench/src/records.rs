@@ -14,11 +14,12 @@ use crate::window::Window;
 #[group(id = "records_options")]
 #[command(next_help_heading = "Load")]
 pub(crate) struct Options {
-    /// Bytes of a record's value; random, so that they do not compress
+    /// Size of each record's value. Values are random bytes, so they do not compress
     #[arg(long, value_name = "BYTES", default_value = "1024")]
     pub(crate) record_size: Size,
 
-    /// Size of a batch; with a rate or in transactions, the producer may grow those that wait
+    /// Size of a batch. At a fixed rate or in transactions, batches may grow larger while they wait
+    /// to be sent
     #[arg(long, value_name = "BYTES", default_value = "64KiB")]
     pub(crate) batch_size: Size,
 

@@ -22,18 +22,18 @@ const CANNOT_START: &str = "cannot start a broker to measure";
 /// Which broker.
 #[derive(Debug, Clone, Args, Serialize)]
 #[group(id = "target_options")]
-#[command(next_help_heading = "What is measured")]
+#[command(next_help_heading = "Broker to measure")]
 pub(crate) struct Options {
-    /// Start a broker in a process of its own and measure it, instead of the one at --brokers
+    /// Start a broker in a separate process and measure it, instead of connecting to --brokers
     #[arg(long)]
     pub(crate) embedded: bool,
 
-    /// Where the embedded broker keeps its data, and the disk is probed [default: a temporary
+    /// Directory for the embedded broker's data and for the disk probes [default: a temporary
     /// directory]
     #[arg(long, value_name = "DIR", requires = "embedded")]
     pub(crate) data_dir: Option<PathBuf>,
 
-    /// Do not measure the limits of the disk and of loopback first
+    /// Skip the disk and loopback probes that run before the benchmark
     #[arg(long, requires = "embedded")]
     #[serde(skip)]
     pub(crate) no_probe: bool,
@@ -42,13 +42,13 @@ pub(crate) struct Options {
     #[serde(skip)]
     pub(crate) probe: probe::Options,
 
-    /// Process of the broker at --brokers, on this machine: its processor time and memory are
-    /// measured
+    /// Process id of the broker at --brokers, to measure its CPU time and memory. The broker must
+    /// run on this machine
     #[arg(long, value_name = "PID", conflicts_with = "embedded")]
     #[serde(skip)]
     pub(crate) broker_pid: Option<u32>,
 
-    /// Take processor time from the metrics of the brokers at --brokers, such as 127.0.0.1:7412
+    /// Read the brokers' CPU time from these metrics endpoints, such as 127.0.0.1:7412
     #[arg(
         long,
         value_name = "HOST:PORT",

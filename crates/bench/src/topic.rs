@@ -14,13 +14,13 @@ use crate::target::Target;
 #[group(id = "topic_options")]
 #[command(next_help_heading = "Topic")]
 pub(crate) struct Options {
-    /// Use this topic; if it does not exist, it is created and deleted afterwards [default: a
-    /// random name]
+    /// Topic to use. If it does not exist, the benchmark creates it and deletes it at the end
+    /// [default: a random name]
     #[arg(long)]
     #[serde(skip)]
     topic: Option<String>,
 
-    /// Keep the topic that was created
+    /// Do not delete the topic that the benchmark created
     #[arg(long)]
     #[serde(skip)]
     keep_topic: bool,
@@ -36,7 +36,7 @@ pub(crate) struct Options {
     #[serde(skip)]
     partitions: u32,
 
-    /// Replicas of each partition
+    /// Replication factor
     #[arg(
         short,
         long,
@@ -46,7 +46,7 @@ pub(crate) struct Options {
     )]
     replicas: u32,
 
-    /// Acknowledge from memory (write.caching=true) instead of from disk
+    /// Acknowledge writes before they are synced to disk (write.caching=true)
     #[arg(long)]
     pub(crate) write_caching: bool,
 

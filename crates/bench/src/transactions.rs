@@ -55,11 +55,13 @@ pub struct Options {
     #[serde(rename = "commit_every_seconds")]
     commit_every: Time,
 
-    /// Commit only when the records are acknowledged and the broker is idle
+    /// Measure only the commit: first wait until all records are acknowledged and the broker is
+    /// idle
     #[arg(long, conflicts_with = "commit_every", help_heading = "Load")]
     commit_alone: bool,
 
-    /// Read the records back in a group, and commit them with the next ones in a single call
+    /// Consume the records in a consumer group, and commit their offsets together with the next
+    /// records in a single call
     #[arg(long, conflicts_with_all = ["commit_every", "compression", "batch_size"])]
     #[arg(help_heading = "Load")]
     with_offsets: bool,

@@ -12,13 +12,13 @@ use crate::{consume, latency, produce, transactions};
 /// The benchmarks of a broker, with their options.
 #[derive(Debug, Subcommand)]
 pub enum Workload {
-    /// Measure how fast records are acknowledged, and after how long
+    /// Measure produce throughput and acknowledgement latency
     Produce(produce::Options),
-    /// Measure how fast records are read and decoded
+    /// Measure consume throughput, including the decoding of records
     Consume(consume::Options),
-    /// Measure how long a record takes alone, and from producer to consumer at a steady rate
+    /// Measure the produce latency of single records, and end-to-end latency at a fixed rate
     Latency(latency::Options),
-    /// Measure how fast transactions are committed
+    /// Measure transaction throughput and commit latency
     Transactions(transactions::Options),
 }
 

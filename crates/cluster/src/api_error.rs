@@ -36,7 +36,7 @@ pub fn of_raft(refusal: &Refusal) -> ApiError {
         ),
         Refusal::Indefinite => ApiError::new(
             Reason::RequestTimedOut,
-            "the outcome is not known: the leader changed, or did not answer in time. The request \
+            "the outcome is not known: the leader changed, or did not respond in time. The request \
              may have been carried out, or may yet be",
         ),
         Refusal::Busy { limit } => ApiError::new(

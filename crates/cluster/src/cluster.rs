@@ -25,7 +25,7 @@ mod transaction_steps;
 mod unwritable;
 mod watermarks;
 
-pub use controller_client::{ControllerClient, unexpected};
+pub use controller_client::{ControllerClient, FoundBackup, unexpected};
 pub use coordination::Coordination;
 pub use disks::DiskSurvey;
 pub use evictions::{Evictions, report_lost_chunk};

@@ -11,7 +11,7 @@ use crate::failure::Failure;
 /// The option of every command that cannot be undone.
 #[derive(Debug, Args)]
 pub(crate) struct Consent {
-    /// Do not ask for confirmation before data is lost; scripts are never asked
+    /// Do not ask for confirmation before data is lost
     #[arg(short, long)]
     yes: bool,
 }

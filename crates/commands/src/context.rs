@@ -131,7 +131,7 @@ impl CommandContext {
         match timeout(PATIENCE, &mut answer).await {
             Ok(answer) => answer,
             Err(_) => {
-                self.note(&format!("waiting for {addresses} to answer"));
+                self.note(&format!("waiting for {addresses} to respond"));
                 answer.await
             }
         }
@@ -197,8 +197,8 @@ impl CommandContext {
             Err(_) => {
                 let addresses = self.brokers.join(",");
                 let seconds = CONNECTION_PATIENCE.as_secs();
-                let problem = format!("no answer within {seconds} s");
-                let why = format!("no broker answers at {addresses} ({problem})");
+                let problem = format!("no response within {seconds} s");
+                let why = format!("no broker responds at {addresses} ({problem})");
                 Err(Failure::new(what, why)
                     .remedy(crate::explain::MAY_BE_STARTING)
                     .remedy("or name more brokers of the cluster: --brokers HOST:PORT,.."))
@@ -285,7 +285,7 @@ impl CommandContext {
     }
 
     fn output_json(&self, json: serde_json::Result<String>) -> Result<(), Failure> {
-        let json = json.map_err(|error| Failure::new("cannot print the answer as JSON", error))?;
+        let json = json.map_err(|error| Failure::new("cannot print the result as JSON", error))?;
         self.output(json + "\n")
     }
 

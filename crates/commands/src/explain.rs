@@ -41,7 +41,7 @@ pub fn explain_for_topic(what: impl Into<String>, topic: &str, error: &Error) ->
 }
 
 /// The remedy for an address that takes a connection and says nothing.
-pub(crate) const MAY_BE_STARTING: &str = "a broker answers only when it has started: its log and \
+pub(crate) const MAY_BE_STARTING: &str = "a broker responds only when it has started: its log and \
                                           `highwater-broker probe` say what it waits for";
 
 /// Whether nothing answered in time.
@@ -65,7 +65,7 @@ pub(crate) fn explain_connect(what: impl Into<String>, addresses: &str, error: &
     if is_not_a_broker(problem) {
         return Failure::new(
             what,
-            format!("{addresses} answers, but is not a Highwater broker"),
+            format!("{addresses} responds, but is not a Highwater broker"),
         )
         .remedy("brokers listen for clients on port 7410 by default")
         .remedy(NAME_ONE);
@@ -73,13 +73,13 @@ pub(crate) fn explain_connect(what: impl Into<String>, addresses: &str, error: &
     match error {
         _ if is_silence(error) => Failure::new(
             what,
-            format!("no broker answers at {addresses} ({problem})"),
+            format!("no broker responds at {addresses} ({problem})"),
         )
         .remedy(MAY_BE_STARTING)
         .remedy(format!("or {NAME_ONE}")),
         Error::Connect { .. } => Failure::new(
             what,
-            format!("no broker answers at {addresses} ({problem})"),
+            format!("no broker responds at {addresses} ({problem})"),
         )
         .remedy("start one: highwater dev")
         .remedy(format!("or {NAME_ONE}")),
@@ -153,7 +153,8 @@ fn with_remedy(failure: Failure, reason: Reason, topic: &str) -> Failure {
                 .into()
         }
         Reason::DiskFull => {
-            "make room: highwater topic trim or highwater topic delete; see highwater cluster info"
+            "free some space: highwater topic trim or highwater topic delete; see highwater \
+             cluster info"
                 .into()
         }
         Reason::DataLoss | Reason::StorageError | Reason::CoordinatorNotAvailable => {
@@ -192,7 +193,7 @@ pub(crate) fn missing_topic<'a>(
     remedy: &str,
 ) -> Failure {
     if name == "__consumer_offsets" {
-        return Failure::new(what, "only Kafka's clients can read this topic")
+        return Failure::new(what, "only Kafka clients can read this topic")
             .remedy("to see what groups have committed: highwater group describe GROUP");
     }
     let failure =
@@ -233,7 +234,7 @@ mod tests {
         };
         assert_eq!(
             explain("cannot list topics", &error).to_string(),
-            "error: cannot list topics: no broker answers at 127.0.0.1:7410 (connection \
+            "error: cannot list topics: no broker responds at 127.0.0.1:7410 (connection \
              refused)\n  \
              start one: highwater dev\n  \
              or name a running one: --brokers HOST:PORT, or HIGHWATER_BROKERS in the environment"
@@ -251,12 +252,12 @@ mod tests {
         };
         let other = explained("connection error detected: frame with invalid size");
         assert!(
-            other.contains("h:80 answers, but is not a Highwater broker"),
+            other.contains("h:80 responds, but is not a Highwater broker"),
             "{other}"
         );
         let silent = explained("Connection refused (os error 111)");
         assert!(
-            silent.contains("no broker answers at h:80 (Connection refused)"),
+            silent.contains("no broker responds at h:80 (Connection refused)"),
             "{silent}"
         );
     }

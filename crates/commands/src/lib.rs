@@ -24,6 +24,7 @@ pub mod failure;
 pub mod group_names;
 pub mod interrupts;
 mod json_object;
+pub mod last_records;
 pub mod login_options;
 pub mod offset_spec;
 pub mod output_pipe;

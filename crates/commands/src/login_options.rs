@@ -20,11 +20,11 @@ const CANNOT_LOG_IN: &str = "cannot log in";
 #[command(next_help_heading = "Global options")]
 #[serde(deny_unknown_fields)]
 pub struct LoginOptions {
-    /// Log in as this user, with a password
+    /// Authenticate as this user, with a password
     #[arg(long, global = true, value_name = "NAME", env = "HIGHWATER_USER")]
     pub user: Option<String>,
 
-    /// File with that user's password [default: the variable HIGHWATER_PASSWORD]
+    /// File with the user's password [default: the variable HIGHWATER_PASSWORD]
     #[arg(
         long,
         global = true,
@@ -33,15 +33,15 @@ pub struct LoginOptions {
     )]
     pub(crate) password_file: Option<PathBuf>,
 
-    /// How to prove the password: scram-sha-256 (the default), scram-sha-512 or plain
+    /// Password mechanism: scram-sha-256 (the default), scram-sha-512 or plain
     #[arg(long, global = true, value_name = "NAME", env = "HIGHWATER_MECHANISM")]
     pub(crate) mechanism: Option<String>,
 
-    /// Log in with the token (JWT) in this file
+    /// Authenticate with the token (JWT) in this file
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_TOKEN_FILE")]
     pub(crate) token_file: Option<PathBuf>,
 
-    /// Log in with the token that this shell command prints
+    /// Authenticate with the token that this shell command prints
     #[arg(
         long,
         global = true,

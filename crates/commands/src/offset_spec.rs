@@ -1,6 +1,7 @@
 //! Where to begin reading (`-o`): `start`, `end`, `N`, `+N`, `-N`, `@time`.
 
 use clap_complete::ArgValueCandidates;
+use highwater_client::Losses;
 use highwater_formats::time_spec;
 use highwater_terminal::parse_digits;
 use jiff::Timestamp;
@@ -139,13 +140,13 @@ impl OffsetSpec {
     ///
     /// `N` is taken as it is, even where the partition does not hold it: the caller says so to the
     /// user.
-    pub fn resolve(self, held: HeldOffsets, at_time: Option<u64>) -> u64 {
+    pub fn resolve(self, held: HeldOffsets, losses: &Losses, at_time: Option<u64>) -> u64 {
         match self {
             Self::Start => held.start,
             Self::End => held.end,
             Self::At(offset) => offset,
-            Self::FromStart(records) => held.start.saturating_add(records).min(held.end),
-            Self::FromEnd(records) => held.end.saturating_sub(records).max(held.start),
+            Self::FromStart(records) => losses.after(held.start, records).min(held.end),
+            Self::FromEnd(records) => losses.before(held.end, records).max(held.start),
             Self::Time(_) => at_time.unwrap_or(held.end),
         }
     }
@@ -284,21 +285,34 @@ mod tests {
             (OffsetSpec::FromEnd(3), 17),
             (OffsetSpec::FromEnd(u64::MAX), 10),
         ] {
-            assert_eq!(spec.resolve(held, None), offset, "{spec:?}");
+            assert_eq!(
+                spec.resolve(held, &Losses::default(), None),
+                offset,
+                "{spec:?}"
+            );
         }
     }
 
     #[test]
     fn an_absolute_offset_is_taken_as_it_is() {
         let held = HeldOffsets { start: 10, end: 20 };
-        assert_eq!(OffsetSpec::At(5).resolve(held, None), 5);
-        assert_eq!(OffsetSpec::At(25).resolve(held, None), 25);
+        assert_eq!(OffsetSpec::At(5).resolve(held, &Losses::default(), None), 5);
+        assert_eq!(
+            OffsetSpec::At(25).resolve(held, &Losses::default(), None),
+            25
+        );
     }
 
     #[test]
     fn a_time_after_the_last_record_is_the_end() {
         let held = HeldOffsets { start: 10, end: 20 };
-        assert_eq!(OffsetSpec::Time(0).resolve(held, Some(12)), 12);
-        assert_eq!(OffsetSpec::Time(0).resolve(held, None), 20);
+        assert_eq!(
+            OffsetSpec::Time(0).resolve(held, &Losses::default(), Some(12)),
+            12
+        );
+        assert_eq!(
+            OffsetSpec::Time(0).resolve(held, &Losses::default(), None),
+            20
+        );
     }
 }

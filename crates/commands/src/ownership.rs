@@ -6,7 +6,7 @@ use highwater_client::{Admin, Client, ProducerBuilder};
 /// Whether the owners of topics are overridden.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Ownership {
-    /// Do it even if the topic belongs to an app, whose state this can corrupt
+    /// Proceed even if the topic belongs to an app; this can corrupt the app's state
     #[arg(long)]
     override_owner: bool,
 }

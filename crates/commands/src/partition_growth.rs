@@ -12,7 +12,8 @@ use crate::retention_change::{POLICY, is_compacted, may_hold_records};
 /// The option of the commands that add partitions.
 #[derive(Debug, Args)]
 pub(crate) struct Growth {
-    /// Add partitions even to a compacted topic with records, whose old values then stay forever
+    /// Add partitions even to a compacted topic that has records. Keys then move to other
+    /// partitions, and their old values are never removed
     #[arg(long)]
     force: bool,
 }

@@ -1,20 +1,23 @@
 //! Where reading or trimming begins in each partition of a topic.
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use highwater_client::{Admin, Error, Offset, Reason, StartOffset, TopicId, Topology};
+use highwater_client::{
+    Admin, Bounds, Error, Losses, Offset, Reason, StartOffset, TopicId, Topology,
+};
 use highwater_proto::SortIndirect as _;
 use tokio::time::timeout;
 
 use crate::context::{PATIENCE, explain_topic, no_such_topic};
 use crate::explain::explain;
 use crate::failure::{Cause, Failure};
+use crate::last_records;
 use crate::offset_spec::{HeldOffsets, OffsetSpec};
 
 /// Thousands at once would flood the brokers, above all when each retries during a failover.
 pub(crate) const LOOKUPS_AT_ONCE: usize = 128;
 
 /// A place in a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Position {
     /// Number of the partition.
     pub partition: u32,
@@ -22,6 +25,8 @@ pub struct Position {
     pub held: HeldOffsets,
     /// The offset meant, which the partition need not hold.
     pub offset: u64,
+    /// The offsets that it has skipped, which count as no records.
+    pub losses: Losses,
 }
 
 impl Position {
@@ -34,6 +39,30 @@ impl Position {
 /// Finds `spec` in the `wanted` partitions of `topic`, or in all when none is named; in order to do
 /// `what`. The result is ordered by partition.
 pub async fn find(
+    admin: &Admin,
+    what: &str,
+    topic: &str,
+    wanted: &[u32],
+    spec: OffsetSpec,
+) -> Result<Vec<Position>, Failure> {
+    let mut found = find_without_reading(admin, what, topic, wanted, spec).await?;
+    let OffsetSpec::FromEnd(count) = spec else {
+        return Ok(found);
+    };
+    let consumer = admin.consumer().skip_deleted();
+    let unreadable = last_records::extend_over_gaps(&consumer, topic, &mut found, count).await;
+    if let Some(partition) = unreadable.first() {
+        let why = format!("the last records of partition {partition} cannot be read to count them");
+        return Err(Failure::new(what, why).remedy(format!(
+            "give an offset or a time, or see the cause: highwater consume {topic} -p {partition} \
+             -o -{count} -e"
+        )));
+    }
+    Ok(found)
+}
+
+/// As [`find`], but `-N` counts offsets, of which some may hold no record.
+pub async fn find_without_reading(
     admin: &Admin,
     what: &str,
     topic: &str,
@@ -124,16 +153,28 @@ pub async fn find_one(
     partition: u32,
     spec: OffsetSpec,
 ) -> Result<Position, Error> {
-    let find = async |start| {
-        let found = admin.find_offset(topic, partition, start).await?;
-        Ok::<u64, Error>(found.offset.0)
-    };
+    let bounds = admin.bounds(topic, partition).await?;
+    find_within(admin, topic, partition, bounds, spec).await
+}
+
+/// Finds `spec` in a partition whose bounds have just been looked up.
+pub async fn find_within(
+    admin: &Admin,
+    topic: &str,
+    partition: u32,
+    bounds: Bounds,
+    spec: OffsetSpec,
+) -> Result<Position, Error> {
+    let Bounds { start, end, losses } = bounds;
     let held = HeldOffsets {
-        start: find(StartOffset::Earliest).await?,
-        end: find(StartOffset::Latest).await?,
+        start: start.0,
+        end: end.0,
     };
     let at_time = match spec {
-        OffsetSpec::Time(timestamp_ms) => Some(find(StartOffset::Timestamp(timestamp_ms)).await?),
+        OffsetSpec::Time(timestamp_ms) => {
+            let found = admin.find_offset(topic, partition, StartOffset::Timestamp(timestamp_ms));
+            Some(found.await?.offset.0)
+        }
         _ => None,
     };
     let end = match spec {
@@ -143,7 +184,8 @@ pub async fn find_one(
     Ok(Position {
         partition,
         held,
-        offset: spec.resolve(HeldOffsets { end, ..held }, at_time),
+        offset: spec.resolve(HeldOffsets { end, ..held }, &losses, at_time),
+        losses,
     })
 }
 

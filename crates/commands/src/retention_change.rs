@@ -117,7 +117,8 @@ async fn records_lost_of(
                 .remote
                 .filter(|_| drops)
                 .map(|remote| remote.end.0);
-            let uploaded = uploaded.map_or(0, |end| end.saturating_sub(partition.start.0));
+            let uploaded =
+                uploaded.map_or(0, |end| partition.losses.records_in(partition.start.0..end));
             older.max(surplus).max(uploaded)
         });
     let lacks_sizes = topic.partitions.iter().any(|it| it.error.is_some());
@@ -158,7 +159,7 @@ fn compacts_sooner(configs: &Configs, changes: &[Change<'_>]) -> bool {
 
 /// Whether this value of `cleanup.policy` turns compaction on. `None` is the default.
 pub(crate) fn is_compacted(policy: Option<&str>) -> bool {
-    policy.is_some_and(|policy| policy.contains("compact"))
+    policy.is_some_and(highwater_proto::compacts)
 }
 
 /// Whether the topic has records, or a partition that did not answer.
@@ -175,7 +176,7 @@ async fn older_records(
 ) -> Result<Vec<u64>, Error> {
     let count = async |partition: &PartitionDescription| {
         let end = admin.end_of_older(&topic.name, partition.partition, age_ms);
-        Ok(end.await?.0.saturating_sub(partition.start.0))
+        Ok(partition.losses.records_in(partition.start.0..end.await?.0))
     };
     let counts = stream::iter(&topic.partitions).map(count);
     counts.buffered(LOOKUPS_AT_ONCE).try_collect().await

@@ -12,15 +12,15 @@ use crate::failure::Failure;
 #[derive(Debug, Clone, Default, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct TlsOptions {
-    /// Talk to the brokers with TLS, and trust the authorities that this machine trusts
+    /// Connect with TLS, and trust the system's certificate authorities (CAs)
     #[arg(long, global = true, env = "HIGHWATER_TLS", value_parser = BoolishValueParser::new())]
     pub tls: bool,
 
-    /// Talk to the brokers with TLS, and trust the authorities in this PEM file only
+    /// Connect with TLS, and trust only the CAs in this PEM file
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_TLS_CA")]
     pub tls_ca: Option<PathBuf>,
 
-    /// PEM file with a client certificate, if brokers ask for one
+    /// PEM file with a client certificate, for brokers that require one
     #[arg(
         long,
         global = true,
@@ -29,7 +29,7 @@ pub struct TlsOptions {
     )]
     pub tls_certificate: Option<PathBuf>,
 
-    /// PEM file with the key of that certificate
+    /// PEM file with the private key of the client certificate
     #[arg(long, global = true, value_name = "FILE", env = "HIGHWATER_TLS_KEY")]
     pub tls_key: Option<PathBuf>,
 }

@@ -2,12 +2,13 @@
 //! brokers know them.
 
 use std::cell::Cell;
+use std::collections::HashMap;
 use std::future::Future;
 
 use futures::future::join_all;
 use highwater_client::{
-    Admin, ApiError, BrokerDescription, Error, OngoingMove, Reason, TopicDescription, Topology,
-    merge_topic_views, question,
+    Admin, ApiError, BrokerDescription, ConfigDetail, Error, OngoingMove, Reason, TopicDescription,
+    Topology, merge_topic_views, question,
 };
 use tokio::sync::OnceCell;
 
@@ -55,6 +56,24 @@ impl<'a> View<'a> {
             ),
         };
         Err(ApiError::new(reason, why).into())
+    }
+
+    /// Those of the topics that can be described together, by name. For the others, call
+    /// [`View::topic`], which explains errors and also works without a controller.
+    pub(crate) async fn available_topics(
+        &self,
+        names: &[String],
+        configs: ConfigDetail,
+    ) -> HashMap<String, TopicDescription> {
+        let mut topics = HashMap::new();
+        for some in names.chunks(Admin::TOPICS_AT_ONCE) {
+            let described = self.admin.available_topics(some, configs);
+            let Ok(Some(described)) = self.newest(described).await else {
+                break;
+            };
+            topics.extend(described);
+        }
+        topics
     }
 
     /// The changes of replicas that are under way, of one topic or all.

@@ -15,31 +15,33 @@ use super::setting::settings;
 settings! {
     /// How clients log in, on every listener for clients.
     pub struct AuthConfig {
-        /// How clients may log in. Empty: no login is required, and every client may do everything.
+        /// Authentication methods that clients may use. If empty, clients do not authenticate, and
+        /// every client may do everything.
         pub methods: String = String::new();
-        /// With `false`, only wrong credentials are refused. Clients without a login and operations
-        /// that no rule allows are served, counted and written to the audit log.
+        /// With `false`, the broker rejects only wrong credentials. Unauthenticated clients, and
+        /// operations that no ACL allows, are served, counted in metrics and written to the audit
+        /// log.
         pub enforce: bool = true;
         /// Principals that may do everything.
         pub super_users: String = String::new();
-        /// A broker that has not confirmed its rules with the controller for this long serves
-        /// administrators only; 0: it keeps using the rules that it has.
+        /// A broker that has not been able to confirm its ACLs with the controller for this long
+        /// serves only administrators. With 0, the broker keeps using the ACLs that it has.
         pub max_rule_age_ms: u32 = 0, in 0..=86_400_000;
-        /// Which name in a client's certificate is the user's.
+        /// Which name in a client certificate is used as the user name.
         pub certificate_name: String = "CN".to_owned();
-        /// A connection that has not logged in by then is closed.
+        /// The broker closes a connection that has not authenticated within this time.
         pub login_timeout_ms: u32 = 10_000, in 10..=600_000;
-        /// Connections at each listener that have not logged in yet. They do not count toward
-        /// `max_connections`. At the limit, a new one replaces the oldest from the address with the
-        /// most connections.
+        /// Maximum number of connections on each listener that have not authenticated yet. These
+        /// connections do not count toward `max_connections`. At the limit, a new connection
+        /// replaces the oldest connection from the address that has the most.
         pub max_pending: usize = 1024, in 1..=1 << 20;
-        /// Clients must log in again after this time; 0: only when their token or certificate
-        /// expires.
+        /// Clients must authenticate again after this time. With 0, they must do so only when their
+        /// token or certificate expires.
         pub login_lifetime_ms: u32 = 0, in 0..=2_592_000_000;
-        /// File with `NAME:PASSWORD` of an administrator, who is created if the cluster has never
-        /// had a user.
+        /// File that contains `NAME:PASSWORD` for the first administrator. This user is created
+        /// only if the cluster has never had a user.
         pub first_admin_file: PathBuf = PathBuf::new();
-        /// The tokens (JWT) that the method `token` accepts.
+        /// The JSON Web Tokens (JWT) that the authentication method `token` accepts.
         pub token: TokenConfig = TokenConfig::default();
     }
 }
@@ -47,34 +49,38 @@ settings! {
 settings! {
     /// The tokens (JWT) that the method `token` accepts.
     pub struct TokenConfig {
-        /// The value that the claim `iss` must have; several are separated by commas, and share
-        /// their keys.
+        /// Required value of the `iss` claim. To accept several issuers, separate them with commas.
+        /// All issuers share the same keys.
         pub issuer: String = String::new();
-        /// A value that the claim `aud` must have; with commas, any of several. `*`: every token of
-        /// the issuer is accepted, whichever service it was issued for.
+        /// A value that the `aud` claim must contain. With a comma-separated list, any one of the
+        /// values is enough. `*` accepts every token of the issuer, whichever service the token was
+        /// issued for.
         pub audience: String = String::new();
-        /// Where the issuer's JSON Web Key Set is; empty: where the OpenID configuration of the
-        /// first issuer says. It is read every 5 minutes, and when a token has an unknown key.
+        /// File or URL of the issuer's JSON Web Key Set. If empty, the URL is taken from the OpenID
+        /// configuration of the first issuer. The key set is read every 5 minutes, and when a token
+        /// refers to an unknown key.
         pub keys: String = String::new();
-        /// PEM file with the authorities to trust for that URL; empty: those of the machine.
+        /// PEM file with the CAs to trust for the URL of the key set. If empty, the system's CAs
+        /// are used.
         pub keys_ca: PathBuf = PathBuf::new();
-        /// File with a bearer token to send to that URL.
+        /// File with a bearer token that the broker sends when it requests the key set.
         pub keys_token_file: PathBuf = PathBuf::new();
-        /// Reaches that URL through the proxy in `HTTPS_PROXY`, and never without it, unless the
-        /// URL is on loopback.
+        /// Requests the key set through the proxy in `HTTPS_PROXY`, and never directly, unless the
+        /// URL has a loopback address.
         pub keys_use_proxy: bool = false;
-        /// The `typ` that the header must have, such as `at+jwt`; empty: any that does not name
-        /// another kind of token.
+        /// Required `typ` in the token's header, such as `at+jwt`. If empty, any type is accepted
+        /// that does not name another kind of token.
         pub required_type: String = String::new();
-        /// Scopes that the claim `scope` or `scp` must have, separated by spaces or commas.
+        /// Scopes that the `scope` or `scp` claim must contain, separated by spaces or commas.
         pub required_scopes: String = String::new();
-        /// Accepts the ID tokens of OpenID Connect too, and not only access tokens.
+        /// Accepts OpenID Connect ID tokens in addition to access tokens.
         pub accept_id_tokens: bool = false;
-        /// The claim with the user's name.
+        /// The claim that contains the user name.
         pub user_claim: String = "sub".to_owned();
-        /// The claim with the user's groups, such as `groups` or `realm_access.roles`; empty: none.
+        /// The claim that contains the user's groups, such as `groups` or `realm_access.roles`. If
+        /// empty, no groups are read from the token.
         pub groups_claim: String = String::new();
-        /// By how much the issuer's clock may differ from the broker's.
+        /// Maximum tolerated difference between the issuer's clock and the broker's clock.
         pub clock_skew_ms: u32 = 30_000, in 0..=3_600_000;
     }
 }
@@ -82,9 +88,10 @@ settings! {
 settings! {
     /// The record of logins, refusals and changes.
     pub struct AuditConfig {
-        /// File that gets one JSON object a line; empty: the broker's log, with the target `audit`.
+        /// File to which the audit log is written, as one JSON object per line. If empty, audit
+        /// lines go to the broker's log with the target `audit`.
         pub file: PathBuf = PathBuf::new();
-        /// Records allowed operations too.
+        /// Also records operations that were allowed.
         pub allowed: bool = false;
     }
 }

@@ -10,60 +10,68 @@ use super::setting::settings;
 settings! {
     /// How this broker finds the others.
     pub struct ClusterConfig {
-        /// The brokers that found the cluster, as `1@HOST:PORT,2@HOST:PORT,...` with the addresses
-        /// of their peer listeners. The list must be the same on each of them. They found the
-        /// cluster once, when all of them answer. A broker that joins later needs the address of at
-        /// least one running broker. Empty: this broker founds a cluster of its own.
+        /// The brokers that bootstrap the cluster, as `1@HOST:PORT,2@HOST:PORT,...` with the
+        /// addresses of their peer listeners. The list must be the same on each of these brokers.
+        /// They bootstrap the cluster once, when all of them respond. A broker that joins later
+        /// needs the address of at least one running broker. If empty, this broker bootstraps a
+        /// cluster of its own.
         pub seeds: String = String::new();
-        /// Brokers that vote on changes to topics and membership: 1, 3 or 5. A majority of them
-        /// must be up. A cluster with fewer brokers uses the largest odd number that it can. The
-        /// other brokers follow, and replace a controller that is lost.
+        /// Number of brokers that vote on changes to topics and membership: 1, 3 or 5. A majority
+        /// of the voters must be up. A cluster with fewer brokers uses the largest odd number that
+        /// it can. The other brokers follow without voting, and replace a voter that is lost.
         pub controller_voters: usize = 3;
-        /// Interval between a broker's heartbeats to each other broker. With `missed_heartbeats` it
-        /// determines how soon the leaders on a dead broker are replaced.
+        /// Interval between a broker's heartbeats to each other broker. Together with
+        /// `missed_heartbeats`, this interval determines how soon the leaders on a dead broker are
+        /// replaced.
         pub heartbeat_interval_ms: u32 = 100, in 10..=10_000;
-        /// Heartbeats in a row that may be missed before a broker counts as down. A lower value
-        /// causes more needless elections.
+        /// Number of consecutive heartbeats that may be missed before a broker is considered down.
+        /// A lower value causes more unnecessary elections.
         pub missed_heartbeats: u32 = 3, in 1..=1000;
-        /// How long a follower waits for its leader, plus up to a second, before it starts an
-        /// election although the leader's broker is up. A higher value keeps leaders on overloaded
-        /// brokers, and delays the elections after a restart of the whole cluster.
+        /// How long a follower waits to hear from its leader before it starts an election, even
+        /// though the leader's broker is up. Up to a second is added to this time. A higher value
+        /// keeps leaders on overloaded brokers, and delays the elections after a restart of the
+        /// whole cluster.
         pub election_timeout_ms: u32 = 1_000, in 1_000..=10_000;
-        /// How long a broker's sync, or one of its shards, may stall before the broker counts as
-        /// down. A broker that cannot acknowledge writes must not lead.
+        /// How long a broker's disk sync, or one of its shards, may stall before the broker is
+        /// considered down. A broker that cannot acknowledge writes must not remain a leader.
         pub stall_timeout_ms: u32 = 5_000, in 100..=600_000;
-        /// Whether the cluster moves replicas unasked, to balance itself and to replace dead
-        /// brokers. `auto` is `on`, except in a cluster that was founded by a version which could
-        /// not do that. The value of the broker that leads the controller counts.
+        /// Whether the cluster reassigns replicas automatically, to balance itself and to replace
+        /// dead brokers. `auto` means `on`, except in a cluster that was bootstrapped by a version
+        /// without automatic balancing. The value on the broker that leads the controller applies.
         pub balancing: Balancing = Balancing::Auto;
-        /// How long the brokers must have been up, with no move by hand, before the cluster
-        /// balances itself. Also the interval at which it checks the balance.
+        /// How long the brokers must have been up, with no manual reassignment, before the cluster
+        /// balances itself. This is also the interval between checks of the balance.
         pub balance_after_ms: u64 = 60_000, in 100..=86_400_000;
-        /// The share of a broker's space for logs, in percent, above which balancing moves replicas
-        /// off it, and none to it. That space is what its logs take and what is free.
+        /// Disk usage, in percent, above which balancing moves replicas off a broker and places
+        /// none on it. Usage is the size of the broker's logs, divided by that size plus the free
+        /// space.
         pub balance_disk_percent: u32 = 80, in 10..=100;
-        /// How long no broker must have heard from one before its replicas are built anew on
-        /// others. A broker in maintenance is not replaced. 0: none is.
+        /// How long a broker must be unreachable for all other brokers before its replicas are
+        /// rebuilt elsewhere. A broker in maintenance is not replaced. With 0, dead brokers are
+        /// never replaced automatically.
         pub replace_dead_after_ms: u64 = 900_000, in 0..=31_536_000_000;
-        /// Partitions led by one broker whose records are copied to new replicas at the same time.
-        /// A higher value finishes sooner, but leaves less disk and network bandwidth for producers
-        /// and consumers.
+        /// Maximum number of partitions led by one broker whose records are copied to new replicas
+        /// at the same time. With a higher value, reassignments finish sooner, but leave less disk
+        /// and network bandwidth for producers and consumers.
         pub moves_at_once: usize = 4, in 1..=1 << 10;
-        /// Raft messages that wait to be sent to one broker, on each of its two lanes. Above this
-        /// limit, messages are dropped and sent again later.
+        /// Maximum number of Raft messages queued for one other broker. The limit applies
+        /// separately to each of the two lanes (streams) to that broker, control and data. Above
+        /// the limit, messages are dropped and sent again later.
         pub send_queue_messages: usize = 65_536, in 1..=1 << 24;
-        /// Bytes of those queued messages. Most are batches that are also in the log; they stay
+        /// Maximum total size of the Raft messages in each queue that `send_queue_messages`
+        /// describes. Most of these bytes are batches that are also in the log, and that stay
         /// queued while the other broker is slow.
         pub send_queue_bytes: usize = 64 << 20, in 1 << 10..=1 << 34;
-        /// Replicas of this broker that copy a partition's whole log from its leader at the same
-        /// time. Others wait.
+        /// Maximum number of full replica copies that this broker receives at the same time. In
+        /// such a copy, a replica gets a partition's whole log from the leader. Further replicas
+        /// wait.
         pub seedings: usize = 2, in 1..=1024;
-        /// Replicas of other brokers that copy a whole log from this broker at the same time.
-        /// Others retry.
+        /// Maximum number of full replica copies that this broker sends to replicas on other
+        /// brokers at the same time. Further replicas retry.
         pub seedings_given: usize = 16, in 1..=1024;
-        /// Bytes per second for all log copies that this broker receives, and separately for all
-        /// that it sends. The limit applies only while other data is written to its logs. 0: no
-        /// limit.
+        /// Rate limit for all full replica copies that this broker receives, and separately for all
+        /// that it sends. The limit applies only while other data is being written to the broker's
+        /// logs. 0 means no limit.
         pub seeding_bytes_per_second: u64 = 128 << 20, in 0..=1 << 40;
     }
 }

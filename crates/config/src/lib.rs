@@ -73,30 +73,32 @@ pub use web::{WEB_LISTENER, WebListenerConfig};
 settings! {
     /// The whole configuration of a broker.
     pub struct Config {
-        /// Directory that holds everything the broker stores. One broker process at a time uses it.
+        /// Directory that holds everything the broker stores. Only one broker process can use the
+        /// directory at a time.
         pub data_dir: PathBuf = PathBuf::from("highwater-data");
-        /// Allows listeners on addresses that other machines can reach, without TLS or logins:
-        /// for networks that are trusted.
+        /// Allows listeners on addresses that other machines can reach, without TLS or
+        /// authentication. Use this only on trusted networks.
         pub insecure: bool = false;
-        /// Number of this broker, kept in the data directory from the first start on, so that a
-        /// directory is never started as another broker's.
+        /// Id of this broker. The id is stored in the data directory at the first start, so that
+        /// the directory can never be started under another broker's id.
         pub broker_id: u32 = 1, in 1..=u64::from(u32::MAX);
-        /// Rack or zone of this broker, shown in metadata; empty: none.
+        /// Rack or zone of this broker, as shown in metadata. If empty, the broker has no rack.
         pub rack: String = String::new();
-        /// How this broker finds the others.
+        /// How this broker finds the other brokers, detects their failures, and moves replicas.
         pub cluster: ClusterConfig = ClusterConfig::default();
-        /// The broker's own log, on stderr.
+        /// The broker's diagnostic log, which is written to stderr.
         pub log: LogConfig = LogConfig::default();
-        /// Traces of calls, for an OpenTelemetry collector. Only in a broker that was built with
-        /// the feature `otlp`.
+        /// Export of request traces to an OpenTelemetry collector. This requires a broker that was
+        /// built with the feature `otlp`.
         pub otlp: OtlpConfig = OtlpConfig::default();
-        /// Where and how it listens.
+        /// Settings that are not specific to one listener.
         pub server: ServerConfig = ServerConfig::default();
-        /// How clients log in, on every listener for clients.
+        /// Authentication and authorization of clients. These settings apply to every client
+        /// listener.
         pub auth: AuthConfig = AuthConfig::default();
-        /// The record of logins, refusals and changes.
+        /// The audit log, which records logins, denied operations and changes.
         pub audit: AuditConfig = AuditConfig::default();
-        /// Limits that all requests share.
+        /// Limits that apply to all requests.
         pub requests: RequestsConfig = RequestsConfig::default();
         /// Limits of produce requests and streams.
         pub produce: ProduceConfig = ProduceConfig::default();
@@ -104,27 +106,28 @@ settings! {
         pub fetch: FetchConfig = FetchConfig::default();
         /// Limits of offset queries.
         pub offsets: OffsetsConfig = OffsetsConfig::default();
-        /// Limits of administration and metadata.
+        /// Limits of administrative and metadata requests.
         pub admin: AdminConfig = AdminConfig::default();
         /// Consumer groups and their offsets.
         pub groups: GroupsConfig = GroupsConfig::default();
-        /// Transactions.
+        /// Limits and timeouts of transactions.
         pub transactions: TransactionsConfig = TransactionsConfig::default();
         /// Defaults and limits of topics.
         pub topics: TopicsConfig = TopicsConfig::default();
-        /// The schema registry.
+        /// Limits of the schema registry.
         pub schemas: SchemasConfig = SchemasConfig::default();
-        /// The threads that own the partitions.
+        /// Shards are the threads that own the partitions. Each shard serves many partitions.
         pub shards: ShardsConfig = ShardsConfig::default();
-        /// The data directory.
+        /// Files and free space in the data directory. All partitions of a broker write to one
+        /// journal, so that a single disk sync covers all of them.
         pub storage: StorageConfig = StorageConfig::default();
-        /// Object storage.
+        /// Object storage, for uploaded records and backups.
         pub remote: RemoteConfig = RemoteConfig::default();
-        /// Reading stored data through in the background.
+        /// Scrubbing reads all stored data in the background, to find and repair corruption early.
         pub scrub: ScrubConfig = ScrubConfig::default();
-        /// The cleaner of compacted topics.
+        /// The log cleaner, which compacts topics.
         pub compaction: CompactionConfig = CompactionConfig::default();
-        /// What happens by the clock.
+        /// Periodic maintenance tasks.
         pub upkeep: UpkeepConfig = UpkeepConfig::default();
     }
 }

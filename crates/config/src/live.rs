@@ -32,6 +32,7 @@ const LIVE_KEYS: &[&str] = &[
     "groups.offsets_check_ms",
     "groups.offsets_retention_ms",
     "log.level",
+    "remote.wait_for_restore",
     "scrub.bytes_per_second",
     "scrub.interval_ms",
     "server.kafka.auto_create_topics",

@@ -9,14 +9,15 @@ settings! {
     /// Traces of calls, for an OpenTelemetry collector. Only in a broker that was built with the
     /// feature `otlp`.
     pub struct OtlpConfig {
-        /// URL of the collector's gRPC endpoint, such as `http://127.0.0.1:4317`; empty: calls are
-        /// not traced. With `https`, the collector must show a certificate for its host.
+        /// URL of the OpenTelemetry collector's gRPC endpoint, such as `http://127.0.0.1:4317`. If
+        /// empty, requests are not traced. With `https`, the collector must present a certificate
+        /// for its host name.
         pub endpoint: String = String::new();
-        /// PEM file with the authorities of an `https` endpoint; empty: those that the machine
-        /// trusts.
+        /// PEM file with the CAs to trust for an `https` endpoint. If empty, the system's CAs are
+        /// used.
         pub ca: PathBuf = PathBuf::new();
-        /// Percentage of calls that are traced, among those that are not part of a caller's trace.
-        /// Tracing each call costs some microseconds.
+        /// Percentage of requests that are traced, among the requests that are not already part of
+        /// a caller's trace. Tracing a request costs a few microseconds.
         pub sample_percent: u32 = 1, in 0..=100;
     }
 }

@@ -15,30 +15,34 @@ const OPENING: &str = "\
 
 <!-- Generated from crates/config by `highwater-broker config reference`; a test compares. -->
 
-A value comes from the first of these that sets it:
+A broker takes the value of each key from the first of these sources that sets the key:
 
-1. the cluster, for the keys marked **live**: [`highwater cluster config set`](../run/settings.md)
-2. a flag: `--listen`, `--data-dir` and others (`highwater-broker --help`), or `--set KEY=VALUE` \
-        for any key
-3. the environment: `HIGHWATER_` and the key in capitals with `_` for `.`, such as \
-        `HIGHWATER_FETCH_MAX_BYTES` for `fetch.max_bytes`
-4. the TOML file that `--config FILE` or `HIGHWATER_CONFIG` names
+1. the cluster-wide settings, for the keys marked **Live**: [`highwater cluster config \
+        set`](../run/settings.md)
+2. a flag: `--listen`, `--data-dir` and others (see `highwater-broker --help`), or `--set \
+        KEY=VALUE` for any key
+3. an environment variable: `HIGHWATER_` followed by the key in upper case with `_` in place of \
+        `.`, such as `HIGHWATER_FETCH_MAX_BYTES` for `fetch.max_bytes`
+4. the TOML file given by `--config FILE` or `HIGHWATER_CONFIG`
 5. the default
 
-`highwater-broker config check --config FILE` says everything that is wrong, each with the key, \
-        where it was set, and what is allowed;
-its exit status is 0 when nothing is. `highwater-broker config print` shows the values in force \
-        with the source of each, as TOML that can be
-used as a file again, or with `--format json` as an array of `{key, value, default, source, \
-        place}`. Both take the flags that the
-broker takes. A key or variable that does not exist is refused: a misspelt limit that is silently \
-        ignored is no limit.
+On SIGHUP, a broker reloads its live keys. A change to any other key requires a restart.
 
-Numbers are whole and without a unit: the unit is the last word of the key (`_ms` milliseconds, \
-        `_bytes` bytes); where there is none, what
-the key names is counted. `HIGHWATER_LOG` is short for `HIGHWATER_LOG_LEVEL`. Variables that \
-        Kubernetes sets for a service called `highwater`
-are not taken for keys. At SIGHUP a broker reads its live keys again; the others need a restart.
+The broker rejects an unknown key or `HIGHWATER_` variable, so that a misspelt limit is never \
+        silently ignored. The variables that Kubernetes sets for a service called `highwater` are \
+        not treated as keys. `HIGHWATER_LOG` is short for `HIGHWATER_LOG_LEVEL`.
+
+Write numbers as integers without a unit. The last word of the key gives the unit: `_ms` for \
+        milliseconds and `_bytes` for bytes. If a key has no unit, its value is a count of what \
+        the key names.
+
+Two commands help you inspect a configuration. Both accept the same flags as the broker.
+
+- `highwater-broker config check --config FILE` reports every problem, with the key, where the \
+        key was set, and the allowed values. The exit status is 0 if there is no problem.
+- `highwater-broker config print` shows the effective values and the source of each value, as \
+        TOML that you can use as a configuration file. With `--format json`, the output is an \
+        array of `{key, value, default, source, place}`.
 ";
 
 /// The text of `docs/reference/configuration.md`: every key with its default, unit, range and

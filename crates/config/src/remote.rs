@@ -11,45 +11,62 @@ use super::setting::settings;
 settings! {
     /// Object storage.
     pub struct RemoteConfig {
-        /// The cluster's bucket, the same on every broker: `s3://BUCKET/PREFIX`, `gs://...`,
-        /// `az://CONTAINER/PREFIX`, or a directory that all brokers share; empty: none.
+        /// The cluster's bucket, which must be the same on every broker: `s3://BUCKET/PREFIX`,
+        /// `gs://...`, `az://CONTAINER/PREFIX`, or a directory that all brokers share. If empty,
+        /// object storage is not used.
         pub url: String = String::new();
         /// Whether topics that do not set `remote.storage.enable` are uploaded.
         pub enable_by_default: bool = true;
-        /// URL of the service, such as that of a MinIO; empty: the cloud's own.
+        /// URL of the storage service, such as a MinIO server. If empty, the cloud provider's
+        /// standard endpoint is used.
         pub endpoint: String = String::new();
-        /// Region of an S3 bucket; empty: that of `AWS_REGION`, or `us-east-1`.
+        /// Region of an S3 bucket. If empty, the value of `AWS_REGION` is used, or else
+        /// `us-east-1`.
         pub region: String = String::new();
-        /// PEM file with the authorities of the endpoint; empty: those that the machine trusts.
-        /// Other hosts, such as those that issue tokens, may have a certificate of either.
+        /// PEM file with the CAs to trust for the endpoint. If empty, the system's CAs are used.
+        /// Other hosts, such as token services, may present a certificate from either set of CAs.
         pub ca: PathBuf = PathBuf::new();
-        /// With `environment`, credentials must be in the cloud's usual variables. With `instance`,
-        /// the broker may also ask the metadata service of its machine or container.
+        /// Source of the credentials. With `environment`, they must be in the cloud provider's
+        /// usual environment variables. With `instance`, the broker may also query the metadata
+        /// service of its machine or container.
         pub credentials: String = "environment".to_owned();
-        /// Size of the objects that records are uploaded in. Each is one request.
+        /// Size of a chunk, the object in which records are uploaded. Each chunk is uploaded with
+        /// one request.
         pub chunk_bytes: u64 = 16 << 20, in 1 << 10..=256 << 20;
-        /// Longest wait of a record for its chunk to fill. A smaller one is uploaded then.
+        /// The longest time that a record waits for its chunk to fill. After this time, a smaller
+        /// chunk is uploaded.
         pub upload_interval_ms: u64 = 3_600_000, in 1..=365 * 86_400_000;
-        /// Memory for uploads. A chunk takes twice its size, because it is read back.
+        /// Memory for uploads. A chunk needs twice its size, because the broker reads it back after
+        /// the upload.
         pub upload_memory_bytes: u64 = 128 << 20, in 1 << 20..=1 << 40;
-        /// Bytes per second that this broker uploads while records arrive; 0: no limit.
+        /// Rate limit for this broker's uploads while records are arriving. 0 means no limit.
         pub upload_bytes_per_second: u64 = 0, in 0..=1 << 40;
-        /// Memory for what is read from the bucket. With less, readers take turns.
+        /// Memory for data that is read from the bucket. With less memory, readers have to wait for
+        /// each other.
         pub cache_bytes: u64 = 256 << 20, in 1 << 20..=1 << 40;
-        /// Requests to the bucket at a time. Half of them are kept for uploads and checks.
+        /// Maximum number of concurrent requests to the bucket. Half of them are reserved for
+        /// uploads and checks.
         pub max_requests: usize = 64, in 2..=4_096;
-        /// How long a request may take, with the transfer of a whole chunk.
+        /// How long a request to the bucket may take, including the transfer of a whole chunk.
         pub request_timeout_ms: u64 = 60_000, in 10..=3_600_000;
-        /// Interval between the points of the backup. A restore lacks what came after its point.
+        /// Whether a new cluster waits to be restored if its bucket holds the backup of another
+        /// cluster. While it waits, the new cluster accepts no topics, groups, producers or
+        /// schemas.
+        pub wait_for_restore: bool = true;
+        /// Interval between the restore points of the backup. A restore does not include anything
+        /// that was written after its restore point.
         pub point_interval_ms: u64 = 300_000, in 10..=7 * 86_400_000;
-        /// How many intervals back the backup reaches. The newest 12 periodic points are kept, and
-        /// every 12th of the others. Deleted and expired records stay in the bucket as long.
+        /// How far back the backup reaches, as a multiple of `point_interval_ms`. The newest 12
+        /// periodic restore points are kept, and every 12th of the older restore points. Deleted
+        /// and expired records stay in the bucket for the same period.
         pub points_kept: u64 = 288, in 1..=10_000;
-        /// How long the deletion of a topic waits for a last point of it; 0: it takes none.
+        /// How long the deletion of a topic waits for a final restore point of that topic. With 0,
+        /// no final restore point is taken.
         pub delete_wait_ms: u64 = 20_000, in 0..=3_600_000;
-        /// Interval between the passes that delete the objects which no kept point needs.
+        /// Interval between garbage collection passes, which delete the objects that no retained
+        /// restore point needs.
         pub collect_interval_ms: u64 = 21_600_000, in 10..=30 * 86_400_000;
-        /// Interval between looks for records to upload or evict.
+        /// Interval between checks for records to upload or to evict from the local disk.
         pub check_ms: u64 = 1_000, in 10..=60_000;
     }
 }

@@ -12,24 +12,25 @@ const DEFAULT_PRODUCE_BYTES: u32 = (16 << 20) + (64 << 10);
 settings! {
     /// Limits that all requests share.
     pub struct RequestsConfig {
-        /// Bytes that all requests in flight and the answers to them may hold at once. A request
-        /// that does not fit is refused; a stream that does not fit is paused.
+        /// Total memory for all requests in flight and their responses. A request that does not fit
+        /// is rejected, and a stream that does not fit is paused.
         pub memory_bytes: u64 = 256 << 20;
-        /// Largest message of any method but the produce ones. Such messages hold names and
-        /// numbers, so a larger one is a mistake.
+        /// Maximum size of a request message, except for produce messages. These messages hold only
+        /// names and numbers, so a larger message indicates a mistake.
         pub max_control_bytes: u32 = 4 << 20, in 1024..=1 << 30;
-        /// Largest gRPC produce message: the largest batch plus room for the rest of the message.
-        /// Below its default it also limits the batches of Kafka's clients, whatever the
-        /// `max.message.bytes` of their topic.
+        /// Maximum size of a gRPC produce message, which is the largest batch plus the rest of the
+        /// message. A value below the default also limits the batches of Kafka clients, regardless
+        /// of the topic's `max.message.bytes`.
         pub max_produce_bytes: u32 = DEFAULT_PRODUCE_BYTES, in 1024..=1 << 30;
-        /// Messages and strings inside one message. Each takes up to some hundred bytes when
-        /// decoded, but may take only two when sent, so the size alone does not bound the memory.
+        /// Maximum number of nested messages and strings in one message. An element may take only
+        /// two bytes on the wire but a few hundred when decoded, so the message size alone does not
+        /// bound memory use.
         pub max_elements: u32 = 200_000, in 16..=1 << 24;
-        /// Longest time a unary call may take, so that none holds its memory for ever; a client's
-        /// own deadline may be shorter.
+        /// The longest time that a unary (non-streaming) call may take, so that no call holds its
+        /// memory indefinitely. A client may set a shorter deadline.
         pub timeout_ms: u32 = 60_000, in 100..=3_600_000;
-        /// Longest time a stream waits for memory before it is refused, so that its client learns
-        /// of the overload.
+        /// The longest time that a stream waits for memory before it is rejected, so that its
+        /// client learns of the overload.
         pub memory_wait_ms: u32 = 10_000, in 1..=3_600_000;
     }
 }
@@ -73,41 +74,45 @@ impl RequestsConfig {
 settings! {
     /// Limits of produce requests and streams.
     pub struct ProduceConfig {
-        /// How long to wait for an acknowledgement if the request sets no timeout. Long enough for
-        /// an election and a slow disk.
+        /// How long the broker waits for an acknowledgement if the request sets no timeout. The
+        /// default is long enough for an election and a slow disk.
         pub default_timeout_ms: u32 = 30_000;
-        /// Longest wait for an acknowledgement that a request may name. Below
-        /// `requests.timeout_ms`, so that the answer still gets out.
+        /// The longest acknowledgement timeout that a request may ask for. Keep this below
+        /// `requests.timeout_ms`, so that the response can still be sent.
         pub max_timeout_ms: u32 = 50_000;
-        /// Batches in one message. Each is decided and answered by itself.
+        /// Maximum number of batches in one message. Each batch is accepted or rejected separately,
+        /// and gets its own result.
         pub max_items: usize = 4_096, in 1..=1 << 20;
-        /// Bytes that a stream has sent and that are not acknowledged yet; the stream is read no
-        /// further above that.
+        /// Maximum unacknowledged bytes on one produce stream. Above this limit, the broker stops
+        /// reading from the stream.
         pub max_stream_bytes: u64 = 32 << 20;
-        /// The same for one partition of a stream; further batches to it are refused, so that one
-        /// stuck partition does not hold up the others.
+        /// Maximum unacknowledged bytes for one partition on one produce stream. Further batches
+        /// for that partition are rejected, so that one stuck partition does not block the others.
         pub max_partition_bytes: u64 = 24 << 20;
-        /// Batches of a stream that are not acknowledged yet; the stream is read no further above
-        /// that.
+        /// Maximum number of unacknowledged batches on one produce stream. Above this limit, the
+        /// broker stops reading from the stream.
         pub max_stream_batches: usize = 16_384;
-        /// Records in one batch. A header can claim any count, and readers allocate memory by it.
+        /// Maximum number of records in one batch. A batch header can claim any count, and readers
+        /// allocate memory according to that count.
         pub max_batch_records: u32 = 1 << 20, in 1..=1 << 24;
-        /// Bytes of a record's key, compressed or not. By default only the batch limits it, as in
-        /// Kafka.
+        /// Maximum size of a record's key, whether or not the batch is compressed. By default, only
+        /// the batch size limits the key, as in Kafka.
         pub max_key_bytes: u32 = 1 << 30, in 1..=1 << 30;
-        /// Headers of one record, compressed or not. Each takes memory in every client that decodes
-        /// it, so a whole batch may have no more than fit into its topic's `max.message.bytes`
-        /// uncompressed, or 1048576 if that is more.
+        /// Maximum number of headers in one record, whether or not the batch is compressed. Each
+        /// header uses memory in every client that decodes it. A whole batch is therefore also
+        /// limited to as many headers as fit uncompressed into the topic's `max.message.bytes`, or
+        /// to 1048576 if that is more.
         pub max_headers: u32 = 1 << 23, in 0..=1 << 23;
-        /// Bytes of all headers of one record, compressed or not. By default only the batch limits
-        /// them, as in Kafka.
+        /// Maximum total size of the headers of one record, whether or not the batch is compressed.
+        /// By default, only the batch size limits the headers, as in Kafka.
         pub max_header_bytes: u32 = 1 << 30, in 0..=1 << 30;
-        /// Bytes that the records of a batch may take when they are decompressed. If
-        /// `fetch.max_decompressed_bytes` is larger, that limit applies. By default consumers
-        /// accept at most 64 MiB, and a larger batch would block them.
+        /// Maximum size of a batch's records after decompression. If `fetch.max_decompressed_bytes`
+        /// is larger, that limit applies instead. By default, consumers accept at most 64 MiB, and
+        /// a larger batch would block them.
         pub max_decompressed_bytes: u32 = 64 << 20, in 1..=1 << 30;
-        /// Compressed batches that are decompressed at once, to check that consumers can read them.
-        /// Each takes a core, and memory for a few chunks of the batch or for its largest record.
+        /// Maximum number of compressed batches that the broker decompresses at the same time, to
+        /// check that consumers can read them. Each check uses a core, and memory for a few pieces
+        /// of the batch or for its largest record.
         pub check_threads: usize = 4, in 1..=512;
     }
 }
@@ -150,46 +155,51 @@ impl ProduceConfig {
 settings! {
     /// Limits of fetch requests and subscriptions.
     pub struct FetchConfig {
-        /// Bytes of one partition in an answer if the request sets no limit. Keeps one busy
-        /// partition from filling the answer.
+        /// Maximum bytes per partition in a response if the request sets no limit. This keeps one
+        /// busy partition from filling the response.
         pub default_partition_bytes: u32 = 1 << 20;
-        /// Most bytes of batches that one answer may hold; a request may ask for less. One batch
-        /// may be larger.
+        /// Maximum total size of the batches in one response. A request may ask for less. A single
+        /// batch may exceed this limit.
         pub max_bytes: u32 = 50 << 20;
-        /// Longest wait for new records that a request may name. Shorter than what proxies and load
-        /// balancers cut off.
+        /// The longest time that a request may ask to wait for new records. The default is shorter
+        /// than the timeouts of proxies and load balancers.
         pub max_wait_ms: u32 = 30_000;
         /// How long a request waits for a partition to elect its leader, regardless of the
-        /// request's own wait time. After a start, a partition holds its election when it is first
-        /// needed. A Kafka fetch that has records of other partitions waits 200 ms.
+        /// request's own wait time. After a broker starts, a partition holds its election when it
+        /// is first needed. A Kafka fetch that already has records from other partitions waits 200
+        /// ms.
         pub leader_wait_ms: u32 = 2_000;
-        /// Partitions in one request or assignment. Each is looked up and waited for.
+        /// Maximum number of partitions in one request or assignment. The broker has to look up and
+        /// wait for each partition.
         pub max_partitions: usize = 100_000, in 1..=1 << 20;
-        /// Memory for the fetch sessions of Kafka's clients, which take about 500 bytes for each
-        /// partition. One may take half of what the others leave; a client without one sends full
-        /// requests. Half of it may go to remembering those. 0 turns both off.
+        /// Memory for the fetch sessions of Kafka clients, at about 500 bytes per partition. One
+        /// session may use half of the memory that the other sessions are not using. A client
+        /// without a session sends full fetch requests, and the broker may use half of this memory
+        /// to cache those requests. 0 disables both the sessions and this cache.
         pub session_memory_bytes: u64 = 128 << 20, in 0..=1 << 40;
-        /// Share sessions of Kafka's clients on this broker: one for each member of a share group
-        /// that takes records here. Further members wait for a place. A user who has logged in gets
-        /// three quarters of what the others leave.
+        /// Maximum number of share sessions of Kafka clients on this broker. Each member of a share
+        /// group that acquires records from this broker needs one session. Further members wait
+        /// until a session is free. One authenticated user can take at most 75% of the sessions
+        /// that other users are not using.
         pub max_share_sessions: usize = 10_000, in 1..=1 << 20;
-        /// Memory for share sessions, which take about 500 bytes for each partition. A member whose
-        /// session does not fit waits too. It is divided among users in the same way.
+        /// Memory for share sessions, at about 500 bytes per partition. A member whose session does
+        /// not fit has to wait. The memory is divided among users in the same way as
+        /// `max_share_sessions`.
         pub share_session_memory_bytes: u64 = 128 << 20, in 0..=1 << 40;
-        /// Bytes that a batch may take when the broker decompresses it for a client that wants
-        /// plain records.
+        /// Maximum size of a batch after the broker decompresses it for a client that asks for
+        /// decoded records.
         pub max_decompressed_bytes: u32 = 64 << 20;
-        /// Reads from disk at once. More keeps more of a fast disk busy; each holds a thread while
-        /// it waits.
+        /// Maximum number of concurrent disk reads. A higher value makes better use of a fast disk.
+        /// Each read occupies a thread while it waits.
         pub read_threads: usize = 8, in 1..=512;
-        /// Reads from disk waiting for a thread; further ones are refused, since they would be
-        /// answered too late.
+        /// Maximum number of disk reads that wait for a thread. Further reads are rejected, because
+        /// their responses would come too late.
         pub max_queued_reads: usize = 1_024, in 1..=1 << 20;
-        /// Credit in bytes that one subscription may have outstanding: what a subscriber has
-        /// promised to take.
+        /// Maximum flow-control credit that one subscription may have outstanding. Credit is the
+        /// number of bytes that the subscriber has promised to accept.
         pub max_credit_bytes: u64 = 1 << 30, in 1..=1 << 40;
-        /// Bytes of batches in one pushed message: what a subscriber that reads slowly can make the
-        /// broker hold.
+        /// Maximum total size of the batches in one message pushed to a subscriber. This bounds the
+        /// memory that a slow subscriber can make the broker hold.
         pub push_bytes: u32 = 1 << 20;
     }
 }
@@ -243,7 +253,8 @@ impl FetchConfig {
 settings! {
     /// Limits of offset queries.
     pub struct OffsetsConfig {
-        /// Offset lookups in one request. Each lookup by time reads one batch.
+        /// Maximum number of offset lookups in one request. Each lookup by timestamp reads one
+        /// batch.
         pub max_items: usize = 100_000, in 1..=1 << 20;
     }
 }
@@ -251,17 +262,21 @@ settings! {
 settings! {
     /// Limits of administration and metadata.
     pub struct AdminConfig {
-        /// Names in one metadata request, which is answered at one go.
+        /// Maximum number of topic names in one metadata request. The broker builds the whole
+        /// response at once.
         pub max_names: usize = 10_000, in 1..=1 << 20;
-        /// Partitions in one trim request, each of which is a write of its own.
+        /// Maximum number of items in one administrative request, such as the partitions of a trim
+        /// or a reassignment.
         pub max_items: usize = 10_000, in 1..=1 << 20;
-        /// Configs in one create or alter request. The default is more than a topic has.
+        /// Maximum number of configs in one create or alter request. The default is more than the
+        /// number of configs that a topic has.
         pub max_configs: usize = 256, in 1..=1 << 16;
-        /// Longest wait until the partitions of a new topic have leaders, so that its creator can
-        /// produce at once. The topic is created even if the wait runs out; its partitions then
-        /// elect leaders as soon as they can.
+        /// How long the creation of a topic waits for its partitions to have leaders, so that the
+        /// client can produce immediately. The topic is created even if the wait times out. Its
+        /// partitions then elect leaders as soon as they can.
         pub leader_wait_ms: u32 = 30_000;
-        /// Metadata watches at once; each holds one version of the metadata.
+        /// Maximum number of concurrent metadata watches. Each watch holds one version of the
+        /// metadata in memory.
         pub max_watches: usize = 4_096, in 1..=1 << 20;
     }
 }

@@ -20,32 +20,33 @@ use super::web::WebListenerConfig;
 settings! {
     /// Where and how the broker listens.
     pub struct ServerConfig {
-        /// gRPC for clients.
+        /// The gRPC listener for clients.
         pub client: ListenerConfig = ListenerConfig::default();
-        /// Kafka's protocol for clients.
+        /// The listener for clients that use the Kafka protocol.
         pub kafka: KafkaListenerConfig = KafkaListenerConfig::default();
-        /// gRPC for the other brokers of the cluster.
+        /// The gRPC listener for the other brokers of the cluster.
         pub peer: PeerListenerConfig = PeerListenerConfig::default();
-        /// HTTP for probes.
+        /// The HTTP listener for health probes and metrics.
         pub http: HttpListenerConfig = HttpListenerConfig::default();
-        /// HTTP for the API and the console.
+        /// The HTTP listener for the HTTP API, the schema registry and the web console.
         pub web: WebListenerConfig = WebListenerConfig::default();
         /// Certificates and keys, for the listeners that have `tls = true`. `highwater tls dev-ca`
         /// creates a set for testing.
         pub tls: TlsConfig = TlsConfig::default();
-        /// HTTP/2 of the client listener.
+        /// HTTP/2 settings of the gRPC client listener.
         pub http2: Http2Config = Http2Config::default();
-        /// Half-open connections at each listener: the client has not finished its TLS handshake,
-        /// or has sent nothing after it. They do not count toward `max_connections`. At the limit,
-        /// a new one replaces the oldest from the address with the most connections.
+        /// Maximum number of half-open connections on each listener. A connection is half-open
+        /// until the client has finished its TLS handshake and sent its first bytes. Half-open
+        /// connections do not count toward `max_connections`. At the limit, a new connection
+        /// replaces the oldest connection from the address that has the most.
         pub max_half_open: usize = 1024, in 1..=1 << 20;
-        /// A client that does not read an answer for this long loses its connection: it holds
-        /// memory that others need.
+        /// The broker disconnects a client that does not read its response for this long, because
+        /// the response holds memory that other clients need.
         pub stall_timeout_ms: u32 = 60_000, in 100..=3_600_000;
-        /// How long a stop waits for requests in flight before it cuts them off. Below what a
-        /// supervisor waits before it kills.
+        /// How long a shutdown waits for requests in flight before it aborts them. Keep this below
+        /// the time that your process supervisor waits before it kills the broker.
         pub shutdown_grace_ms: u32 = 10_000, in 1..=600_000;
-        /// Threads that serve requests; 0: one per core, at least 2.
+        /// Number of threads that serve requests. 0 means one thread per core, and at least 2.
         pub worker_threads: usize = 0, in 0..=1024;
     }
 }
@@ -53,20 +54,23 @@ settings! {
 settings! {
     /// The listener for clients.
     pub struct ListenerConfig {
-        /// IP address and port; port 0 takes any free one.
+        /// IP address and port to listen on. Port 0 selects any free port.
         pub address: String = "127.0.0.1:7410".to_owned();
-        /// Host and port advertised to clients; empty: the bound address. Needed if that is
-        /// `0.0.0.0` or `[::]`, or if clients reach the broker by another name or through a proxy.
+        /// Host and port advertised to clients. If empty, the bound address is advertised. Set this
+        /// if the bound address is `0.0.0.0` or `[::]`, or if clients reach the broker by another
+        /// name or through a proxy.
         pub advertised: String = String::new();
         /// Additional listeners, as `NAME=IP:PORT@HOST:PORT,...`, for clients that reach the
         /// brokers by other addresses, such as from outside a container network. A client gets each
         /// broker's address for the listener name that it connected to. That address is the part
         /// after `@`, or the bound address if there is no `@`.
         pub named: String = String::new();
-        /// Takes connections with TLS only, here and at the named listeners (`server.tls`).
+        /// Accepts only TLS connections, on this listener and on its named listeners. Certificates
+        /// are configured in `server.tls`.
         pub tls: bool = false;
-        /// Connections at once at each of these listeners; further ones are closed. Each can hold a
-        /// window of unread bytes.
+        /// Maximum number of open connections on this listener, and on each named listener. Further
+        /// connections are closed. Each connection can hold one HTTP/2 window of unread bytes in
+        /// memory.
         pub max_connections: usize = 1024, in 1..=1 << 20;
     }
 }
@@ -74,24 +78,28 @@ settings! {
 settings! {
     /// The listener for Kafka's clients. All brokers of a cluster need one, or none.
     pub struct KafkaListenerConfig {
-        /// IP address and port, such as `127.0.0.1:9092`; port 0 takes any free one; empty: the
-        /// broker does not speak Kafka's protocol.
+        /// IP address and port to listen on, such as `127.0.0.1:9092`. Port 0 selects any free
+        /// port. If empty, the broker does not serve the Kafka protocol.
         pub address: String = String::new();
-        /// Host and port advertised to clients; empty: the bound address. Needed if that is
-        /// `0.0.0.0` or `[::]`.
+        /// Host and port advertised to clients. If empty, the bound address is advertised. Set this
+        /// if the bound address is `0.0.0.0` or `[::]`.
         pub advertised: String = String::new();
-        /// Further listeners, each with its advertised address, as in `server.client.named`.
+        /// Additional Kafka listeners, each with its advertised address, in the format of
+        /// `server.client.named`.
         pub named: String = String::new();
-        /// Takes connections with TLS only, here and at the named listeners (`server.tls`).
+        /// Accepts only TLS connections, on this listener and on its named listeners. Certificates
+        /// are configured in `server.tls`.
         pub tls: bool = false;
-        /// Connections at once at each of these listeners; further ones are closed. As many again
-        /// may be waiting for their first request.
+        /// Maximum number of open connections on this listener, and on each named listener. Further
+        /// connections are closed. In addition, the same number of connections may be waiting for
+        /// their first request.
         pub max_connections: usize = 10_000, in 1..=1 << 20;
-        /// A connection without requests is closed after this time, at most twice it. Longer than
-        /// the 9 minutes after which Java's clients close it themselves.
+        /// The broker closes a connection that has sent no request for this long, at the latest
+        /// after twice this time. The default is longer than the 9 minutes after which Java clients
+        /// close idle connections themselves.
         pub idle_timeout_ms: u32 = 600_000, in 100..=86_400_000;
-        /// Creates a missing topic, with the default partitions and replicas, when a client asks
-        /// for its metadata and allows that.
+        /// Creates a missing topic when a client requests its metadata and allows automatic
+        /// creation. The topic gets the default number of partitions and replicas.
         pub auto_create_topics: bool = false;
     }
 }
@@ -99,23 +107,26 @@ settings! {
 settings! {
     /// The listener for the other brokers of the cluster.
     pub struct PeerListenerConfig {
-        /// IP address and port; port 0 takes any free one.
+        /// IP address and port to listen on. Port 0 selects any free port.
         pub address: String = "127.0.0.1:7411".to_owned();
-        /// Host and port advertised to other brokers; empty: the bound address. Needed if that is
-        /// `0.0.0.0` or `[::]`, or if they reach this broker by another name.
+        /// Host and port advertised to other brokers. If empty, the bound address is advertised.
+        /// Set this if the bound address is `0.0.0.0` or `[::]`, or if other brokers reach this
+        /// broker by another name.
         pub advertised: String = String::new();
-        /// Accepts only TLS connections from brokers with a broker certificate, and connects to
-        /// other brokers in the same way (`server.tls`). Set it on all brokers or on none, unless
-        /// the next two settings bridge the difference.
+        /// Accepts only TLS connections from brokers that have a broker certificate, and connects
+        /// to other brokers in the same way. Certificates are configured in `server.tls`. Set this
+        /// on all brokers or on none, except during a migration with `accept_plaintext` and
+        /// `connect_plaintext`.
         pub tls: bool = false;
-        /// With `tls`, also accepts connections without TLS: for turning TLS on one broker at a
-        /// time. While logins are enforced, only those of the broker's own system user and root,
-        /// unless `insecure` is set.
+        /// When `tls` is set, also accepts plaintext connections, so that you can enable TLS one
+        /// broker at a time. While authentication is enforced, plaintext connections are accepted
+        /// only from the broker's own system user and root, unless `insecure` is set.
         pub accept_plaintext: bool = false;
-        /// With `tls`, still connects to other brokers without TLS: until all of them have `tls`.
+        /// When `tls` is set, still connects to other brokers in plaintext. Use this until all
+        /// brokers have `tls` set.
         pub connect_plaintext: bool = false;
-        /// Connections at once; further ones are closed. Each other broker needs two, and one
-        /// more if it has `server.web`.
+        /// Maximum number of open connections. Further connections are closed. Each other broker
+        /// needs two connections, or three if that broker has a `server.web` listener.
         pub max_connections: usize = 256, in 1..=1 << 20;
     }
 }
@@ -123,18 +134,20 @@ settings! {
 settings! {
     /// The listener for probes.
     pub struct HttpListenerConfig {
-        /// IP address and port; port 0 takes any free one.
+        /// IP address and port to listen on. Port 0 selects any free port.
         pub address: String = "127.0.0.1:7412".to_owned();
-        /// Takes connections with TLS only (`server.tls`).
+        /// Accepts only TLS connections. Certificates are configured in `server.tls`.
         pub tls: bool = false;
-        /// File with the bearer token that the metrics and the findings of `/readyz` require.
-        /// Empty: they are open, but with logins enforced only to the broker's system user and
-        /// root.
+        /// File with the bearer token that is required to read the metrics and the health findings
+        /// in `/readyz`. If empty, no token is required, but while authentication is enforced only
+        /// the broker's system user and root can read the metrics and findings.
         pub token_file: PathBuf = PathBuf::new();
-        /// Allows this listener, and no other, beyond loopback without TLS and a token. Without a
-        /// token, everybody can then read the metrics, also with logins enforced.
+        /// Allows this listener, and no other, to use a non-loopback address without TLS and a
+        /// token. If no token is set, anyone can then read the metrics, even while authentication
+        /// is enforced.
         pub insecure: bool = false;
-        /// Connections at once; further ones are closed. Probes need few.
+        /// Maximum number of open connections. Further connections are closed. Health probes need
+        /// only a few.
         pub max_connections: usize = 64, in 1..=1 << 20;
     }
 }
@@ -303,23 +316,24 @@ const LARGEST_WINDOW_BYTES: u64 = (1 << 31) - 1;
 settings! {
     /// HTTP/2 settings of the client listener.
     pub struct Http2Config {
-        /// Bytes a client may send on one stream before the broker has read them. Fixed, and large
-        /// enough that a produce stream over a link of 1 ms and 10 Gbit/s is not held up.
+        /// Bytes that a client may send on one stream before the broker has read them. The window
+        /// has a fixed size. The default is large enough not to slow a produce stream on a 10
+        /// Gbit/s link with 1 ms of latency.
         pub stream_window_bytes: u32 = 4 << 20, in 65_535..=LARGEST_WINDOW_BYTES;
-        /// The same for all streams of a connection together: what one connection can make the
-        /// broker hold unread.
+        /// Bytes that a client may send on all streams of a connection together before the broker
+        /// has read them. This bounds the unread data that one connection can make the broker hold.
         pub connection_window_bytes: u32 = 8 << 20;
-        /// Streams (requests) at once on one connection, so that one client cannot take all of a
-        /// broker.
+        /// Maximum number of concurrent streams (requests) on one connection, so that a single
+        /// client cannot monopolize a broker.
         pub max_concurrent_streams: u32 = 256, in 1..=1 << 16;
-        /// Idle time before the broker sends a keepalive ping. A dead client holds its streams
-        /// until then.
+        /// Idle time before the broker sends a keepalive ping. The streams of a dead client stay
+        /// open until then.
         pub keepalive_interval_ms: u32 = 20_000, in 100..=3_600_000;
-        /// How long the broker waits for the reply to a ping before it closes the connection. Long
-        /// enough for a client's garbage collection pause.
+        /// How long the broker waits for the response to a ping before it closes the connection.
+        /// The default is long enough for a client's garbage collection pause.
         pub keepalive_timeout_ms: u32 = 20_000, in 100..=3_600_000;
-        /// Bytes of all metadata (headers) of a request, as HTTP/2 counts them. Clients of
-        /// Highwater send a few hundred.
+        /// Maximum total size of a request's metadata (headers), as HTTP/2 counts it. Highwater
+        /// clients send a few hundred bytes.
         pub max_metadata_bytes: u32 = 16 << 10, in 1024..=1 << 20;
     }
 }
@@ -338,10 +352,11 @@ impl Http2Config {
 settings! {
     /// The broker's own log, on stderr.
     pub struct LogConfig {
-        /// Lines for people (`text`) or objects for programs (`json`).
+        /// Format of the log: human-readable lines (`text`) or JSON objects (`json`).
         pub format: LogFormat = LogFormat::Text;
-        /// Lowest level to log: error, warn, info, debug or trace; or directives such as
-        /// `info,highwater_broker::grpc=debug`. The audit log passes at every level.
+        /// Lowest level to log: error, warn, info, debug or trace. Filter directives such as
+        /// `info,highwater_broker::grpc=debug` are also accepted. Audit log lines are written at
+        /// every level.
         pub level: String = "info".to_owned();
     }
 }
@@ -350,7 +365,7 @@ settings! {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// One line of readable text for each event.
     Text,
     /// One JSON object a line.
     Json,

@@ -228,13 +228,5 @@ fn the_sample_for_a_server_is_valid() {
 /// Run with `HIGHWATER_UPDATE_DOCS=1` to write the page anew.
 #[test]
 fn the_page_about_the_configuration_is_up_to_date() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
-    if std::env::var_os("HIGHWATER_UPDATE_DOCS").is_some() {
-        std::fs::write(&page, reference()).unwrap();
-    }
-    let written = std::fs::read_to_string(&page).unwrap_or_default();
-    assert!(
-        written == reference(),
-        "docs/reference/configuration.md is stale: run the test with HIGHWATER_UPDATE_DOCS=1"
-    );
+    highwater_testscript::pages::assert_page("docs/reference/configuration.md", &reference());
 }

@@ -9,32 +9,34 @@ settings! {
     /// Certificates and keys, for the listeners that have `tls = true`. `highwater tls dev-ca`
     /// creates a set for testing.
     pub struct TlsConfig {
-        /// PEM file with this broker's certificate, followed by any intermediate certificates. It
-        /// must be valid for the advertised hosts, and for `broker-N`, the name by which other
-        /// brokers identify broker N.
+        /// PEM file with this broker's certificate, followed by any intermediate certificates. The
+        /// certificate must be valid for the advertised hosts, and for `broker-N`, the name by
+        /// which other brokers identify broker N.
         pub certificate: PathBuf = PathBuf::new();
         /// PEM file with the private key of the certificate.
         pub key: PathBuf = PathBuf::new();
-        /// PEM file with the authorities that issue broker certificates. They must issue names such
-        /// as `broker-1` to brokers only: the holder of such a certificate is trusted as that
+        /// PEM file with the CAs that issue broker certificates. These CAs must issue names such as
+        /// `broker-1` only to brokers, because the holder of such a certificate is trusted as that
         /// broker.
         pub peer_ca: PathBuf = PathBuf::new();
-        /// PEM file with revocation lists (CRLs) of those authorities; empty: none. Open
-        /// connections with a broker end when its certificate is revoked.
+        /// Optional PEM file with the certificate revocation lists (CRLs) of the CAs in `peer_ca`.
+        /// When a broker's certificate is revoked, open connections with that broker are closed.
         pub peer_revoked: PathBuf = PathBuf::new();
-        /// PEM file with the authorities that issue client certificates; empty: clients need none.
+        /// PEM file with the CAs that issue client certificates. If empty, clients need no
+        /// certificate.
         pub client_ca: PathBuf = PathBuf::new();
-        /// PEM file with revocation lists (CRLs) of those authorities; empty: none.
+        /// Optional PEM file with the certificate revocation lists (CRLs) of the CAs in
+        /// `client_ca`.
         pub client_revoked: PathBuf = PathBuf::new();
-        /// The listeners for clients also accept connections without TLS or without a certificate:
-        /// for the time in which clients move to TLS.
+        /// Makes the client listeners also accept connections without TLS or without a certificate.
+        /// Use this while you migrate clients to TLS.
         pub optional: bool = false;
-        /// Time that a client has to complete its handshake. It has the same time again to send its
-        /// first bytes, counted from connecting if there is no TLS. Slower clients are
-        /// disconnected.
+        /// Time that a client has to complete its TLS handshake. The client then has the same time
+        /// again to send its first bytes, counted from connecting if there is no TLS. Slower
+        /// clients are disconnected.
         pub handshake_timeout_ms: u32 = 5_000, in 10..=600_000;
-        /// How often the files are checked for changes. Connections made after a change use the new
-        /// ones, without a restart.
+        /// Interval between checks of these files for changes. Connections made after a change use
+        /// the new files, without a restart.
         pub reload_interval_ms: u32 = 30_000, in 10..=86_400_000;
     }
 }

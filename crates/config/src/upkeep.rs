@@ -11,29 +11,35 @@ settings! {
         /// Default number of partitions of a new topic. A single partition keeps all records in
         /// order.
         pub default_partitions: u32 = 1;
-        /// Default replication factor of a new topic. 0: three, or one on each broker if there are
-        /// fewer than three.
+        /// Default replication factor of a new topic. 0 means three replicas, or one on each broker
+        /// if the cluster has fewer than three brokers.
         pub default_replication_factor: u32 = 0, in 0..=15;
-        /// Partitions of one topic, so that a typo does not use up `max_partitions`.
+        /// Maximum number of partitions of one topic, so that a typo does not use up
+        /// `max_partitions`.
         pub max_partitions_per_topic: u32 = 10_000;
-        /// Partitions of all topics together: each takes memory and files on its brokers.
+        /// Maximum number of partitions of all topics together. Each partition uses memory and
+        /// files on its brokers.
         pub max_partitions: u32 = 100_000, in 1..=1 << 24;
-        /// Topics. Each takes memory in the metadata of every broker and client.
+        /// Maximum number of topics. Each topic uses memory in the metadata of every broker and
+        /// client.
         pub max_topics: u32 = 50_000, in 1..=1 << 24;
-        /// Idempotent producers that one partition remembers. Each takes some 300 bytes of memory
-        /// and of every snapshot. At the limit, the one that was silent longest makes room.
+        /// Maximum number of idempotent producers that one partition tracks. Each producer uses
+        /// about 300 bytes in memory and in every snapshot. At the limit, the producer that has
+        /// been idle longest is evicted.
         pub max_producers: usize = 10_000, in 1..=1 << 24;
-        /// Idempotent producers that all replicas on a broker remember, counted once for each
-        /// partition; five times as many evicted ones are kept. Both together take some 600 bytes
-        /// of memory for each. At the limit, a partition grows only up to an equal share of it, and
-        /// then makes room as at `max_producers`.
+        /// Maximum number of idempotent producers that all replicas on a broker track, counting a
+        /// producer once per partition. The broker also keeps entries for five times as many
+        /// evicted producers. Both kinds together use about 600 bytes of memory per tracked
+        /// producer. At the limit, a partition can grow only to an equal share of the limit, and
+        /// then evicts producers as it does at `max_producers`.
         pub max_producers_per_broker: usize = 2_000_000, in 1..=1 << 32;
-        /// Idle time after which a partition forgets an idempotent producer. Longer than any client
-        /// retries a batch.
+        /// Idle time after which a partition forgets an idempotent producer. The default is longer
+        /// than any client retries a batch.
         pub producer_expiration_ms: u64 = 24 * 3_600_000, in 1..=365 * 86_400_000;
-        /// The same while more than three quarters of `max_producers` are in use, or of the
-        /// partition's share on a broker at its limit, so that short-lived producers make room for
-        /// others.
+        /// Shorter idle time that replaces `producer_expiration_ms` when a partition is nearly
+        /// full, so that short-lived producers free capacity for others. It applies while more than
+        /// three quarters of `max_producers` is in use, or more than three quarters of the
+        /// partition's share on a broker that has reached `max_producers_per_broker`.
         pub producer_expiration_min_ms: u64 = 15 * 60_000;
     }
 }
@@ -67,29 +73,33 @@ impl TopicsConfig {
 settings! {
     /// The threads that own the partitions.
     pub struct ShardsConfig {
-        /// Threads; 0: one per two cores, at least 1, at most 16. The other cores serve requests.
+        /// Number of shard threads. 0 means one thread per two cores, at least 1 and at most 16.
+        /// The other cores serve requests.
         pub threads: usize = 0, in 0..=256;
-        /// Requests waiting for one thread; further ones are refused, since they would wait longer
-        /// than their clients.
+        /// Maximum number of requests queued for one shard. Further requests are rejected, because
+        /// their clients would time out first.
         pub mailbox_requests: usize = 65_536, in 16..=1 << 24;
-        /// Bytes of requests waiting for one thread; further ones are refused, since they hold
-        /// memory.
+        /// Maximum total size of the requests queued for one shard. Further requests are rejected,
+        /// because queued requests hold memory.
         pub mailbox_bytes: usize = 128 << 20, in 1 << 20..=1 << 40;
-        /// Bytes of one produce stream or Kafka connection in one sync and thread, while others
-        /// write too; a batch counts as 4 KiB at least. Less keeps the others' latency lower; more
-        /// gives a fast producer more of a disk whose syncs are slow.
+        /// Maximum bytes that one produce stream or Kafka connection may add to one disk sync, per
+        /// shard, while other producers are also writing. A batch counts as at least 4 KiB. A lower
+        /// value keeps the latency of the other producers lower. A higher value gives a fast
+        /// producer more throughput on a disk with slow syncs.
         pub fair_share_bytes: usize = raft::Config::default().fair_share_bytes, in 4096..=1 << 40;
-        /// While batches below 8 KiB keep coming from several producers or leaders, a thread takes
-        /// them only once in this many milliseconds, so that they share a sync. That saves CPU and
-        /// disk writes. It adds half of this time to their latency on average, and three times as
-        /// much with replication. With 0 each is taken at once.
+        /// While batches smaller than 8 KiB keep arriving from several producers or leaders, a
+        /// shard processes them only once per this interval, so that they share a disk sync. This
+        /// saves CPU time and disk writes. On average it adds half of the interval to their
+        /// latency, and three times that delay with replication. With 0, each batch is processed
+        /// immediately.
         pub gather_ms: u32 = 2, in 0..=100;
-        /// Bytes that one partition may have proposed and not committed; further batches are
-        /// refused until the disk (or a majority) follows.
+        /// Maximum bytes that one partition may have proposed but not yet committed. Further
+        /// batches are rejected until the disk, or a majority of the replicas, catches up.
         pub max_uncommitted_bytes: u64 = 64 << 20, in 1 << 20..=1 << 40;
-        /// Bytes that a replica may lag and still catch up entry by entry, if its leader has all
-        /// the entries. A replica that lacks more than this and more than half of the log copies
-        /// the whole log instead, which writes each byte once.
+        /// How far a replica may lag and still catch up entry by entry, provided that its leader
+        /// has all the entries. A replica that lacks more than this, and more than half of the log,
+        /// gets a full copy of the log instead, which writes each byte only
+        /// once.
         pub seeding_bytes: u64 = 256 << 20, in 1..=1 << 50;
     }
 }
@@ -112,31 +122,34 @@ const BLOCK_BYTES: u64 = 4096;
 settings! {
     /// The data directory.
     pub struct StorageConfig {
-        /// Size of a journal file. Larger ones are rolled less often; each is preallocated.
+        /// Size of a journal file. Larger files are rolled less often. Each file is preallocated.
         pub journal_file_bytes: u64 = highwater_storage::Config::default().journal_file_bytes,
             in 16_384..=1 << 40;
-        /// Bytes written since the last checkpoint at which the next is due; at twice that, writes
-        /// wait. Bounds how long a start takes.
+        /// A storage checkpoint is due when this many bytes have been written since the last
+        /// checkpoint. At twice this amount, writes wait. This setting bounds how long the broker
+        /// takes to start.
         pub checkpoint_interval_bytes: u64 =
             highwater_storage::Config::default().checkpoint_interval_bytes, in 4096..=1 << 40;
-        /// Whether a checkpoint writes only the logs that differ from an earlier one. It pays with
-        /// thousands of replicas on a broker.
+        /// Whether a storage checkpoint writes only the logs that have changed since an earlier
+        /// checkpoint. This is worthwhile when a broker has thousands of replicas.
         pub differential_checkpoints: bool = false;
-        /// Bytes for one partition in one sync from which on they are written to its segment alone,
-        /// and not to the journal too. That takes a sync of its own, and half of the bandwidth.
-        /// With 0 all bytes are written twice.
+        /// When one sync has at least this many bytes for one partition, the bytes are written only
+        /// to the partition's segment, and not also to the journal. This needs a separate sync of
+        /// the segment, but only half of the disk bandwidth. With 0, all bytes are written twice.
         pub write_once_bytes: u64 = highwater_storage::Config::default().write_once_bytes,
             in 0..=1 << 40;
-        /// Free bytes of the disk below which produce is refused. Reads, trims and deletes still
-        /// work, so space can be freed. Files kept for reuse count as free. At least a quarter of
-        /// the reserve or of a journal file, whichever is less, stays free for checkpoints.
+        /// Free disk space below which produce requests are rejected. Reads, trims and deletes
+        /// still work, so that you can free space. Files kept for reuse count as free space. At
+        /// least a quarter of `reserve_bytes` or of `journal_file_bytes`, whichever is less, always
+        /// stays free for checkpoints.
         pub min_free_bytes: u64 = highwater_storage::Config::default().min_free_bytes,
             in 0..=1 << 50;
-        /// Bytes set aside at start for journal and checkpoints, so that a full disk does not stop
-        /// deletes.
+        /// Disk space reserved at startup for the journal and checkpoints, so that deletes still
+        /// work on a full disk.
         pub reserve_bytes: u64 = highwater_storage::Config::default().reserve_bytes, in 0..=1 << 40;
-        /// Bytes of segment files kept for reuse: writing into a recycled file is cheaper than
-        /// growing a new one. They are given back when the disk lacks room.
+        /// Total size of the segment files that are kept for reuse, because writing into a recycled
+        /// file is cheaper than growing a new file. The files are released when the disk runs low
+        /// on free space.
         pub pool_bytes: u64 = highwater_storage::Config::default().pool_bytes, in 0..=1 << 50;
     }
 }
@@ -176,19 +189,20 @@ impl StorageConfig {
 settings! {
     /// What happens by the clock.
     pub struct UpkeepConfig {
-        /// Whether this broker deletes records and committed offsets by retention or compaction.
-        /// A repair or recovery of the controller turns it off for the whole cluster, so that you
-        /// can check the configs of topics first.
+        /// Whether this broker deletes records and committed offsets through retention or
+        /// compaction. A repair or recovery of the controller turns this setting off for the whole
+        /// cluster, so that you can check the topic configs first.
         pub retention: bool = true;
         /// Interval between checks of retention and `segment.ms` on all partitions. Records may
-        /// stay up to three intervals longer, plus a twentieth of `retention.ms`. Data beyond
-        /// `retention.bytes` is removed within a second.
+        /// outlive their retention by up to three intervals, plus a twentieth of `retention.ms`.
+        /// Data beyond `retention.bytes` is removed within a second.
         pub retention_check_ms: u32 = 60_000, in 10..=86_400_000;
-        /// Interval between disk checks. A check tells the log and the other brokers when the disk
-        /// becomes full or has space again, and records when a failure began.
+        /// Interval between disk checks. When the disk becomes full or has free space again, a
+        /// check logs the change and notifies the other brokers. A check also records when a
+        /// failure began.
         pub disk_check_ms: u32 = 1_000, in 10..=3_600_000;
-        /// Interval between checks for idle idempotent producers. They take memory that much
-        /// longer.
+        /// Interval between checks for idle idempotent producers. An expired producer uses memory
+        /// for up to this much longer.
         pub producer_check_ms: u32 = 600_000, in 10..=86_400_000;
     }
 }

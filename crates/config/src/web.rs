@@ -11,32 +11,38 @@ pub const WEB_LISTENER: &str = "web";
 settings! {
     /// The listener for the HTTP API, the schema registry and the console.
     pub struct WebListenerConfig {
-        /// IP address and port, such as `127.0.0.1:8081`; port 0 takes any free one; empty: the
-        /// broker serves none of them.
+        /// IP address and port to listen on, such as `127.0.0.1:8081`. Port 0 selects any free
+        /// port. If empty, the broker does not serve the HTTP API, the schema registry or the web
+        /// console.
         pub address: String = String::new();
-        /// Takes connections with TLS only (`server.tls`).
+        /// Accepts only TLS connections. Certificates are configured in `server.tls`.
         pub tls: bool = false;
-        /// Host names by which it is reached, separated by commas. Unless logins are enforced, it
-        /// answers only to these, to IP addresses, to `localhost` and to the advertised host.
+        /// Host names by which clients reach this listener, separated by commas. Unless
+        /// authentication is enforced, the listener serves only requests for these names, IP
+        /// addresses, `localhost` and the advertised host.
         pub hosts: String = String::new();
-        /// Origins of other pages that may use the API from a browser, separated by commas, such as
-        /// `https://portal.example.com`.
+        /// Origins of other web pages that may use the API from a browser, separated by commas,
+        /// such as `https://portal.example.com`.
         pub origins: String = String::new();
-        /// Refuses every change, whoever asks.
+        /// Rejects every request on this listener that would change something, regardless of the
+        /// user.
         pub read_only: bool = false;
-        /// Connections at once; further ones are closed.
+        /// Maximum number of open connections. Further connections are closed.
         pub max_connections: usize = 1024, in 1..=1 << 20;
-        /// Logins that are served at once. Each has a connection to every broker that it uses.
+        /// Maximum number of logins that are served at the same time. Each login has a connection
+        /// to every broker that it uses.
         pub max_logins: usize = 200, in 1..=250;
-        /// Bytes of a request that produces records.
+        /// Maximum body size of a request that produces records.
         pub max_body_bytes: usize = 16 << 20, in 1024..=64 << 20;
-        /// Tails at once; further ones are refused.
+        /// Maximum number of concurrent tails, which are requests that follow a topic as
+        /// server-sent events. Further tails are rejected.
         pub max_tails: usize = 64, in 1..=4096;
-        /// Reads and searches of records at once; further ones wait two seconds for their turn.
+        /// Maximum number of concurrent requests that read or search records. Further requests wait
+        /// up to two seconds for a free slot.
         pub max_scans: usize = 4, in 1..=256;
-        /// A client that sends or reads nothing for this long loses its connection.
+        /// The broker disconnects a client that sends or reads nothing for this long.
         pub stall_timeout_ms: u32 = 30_000, in 100..=3_600_000;
-        /// A session of the console ends after this time without a request.
+        /// A web console session expires after this time without a request.
         pub session_idle_ms: u32 = 7_200_000, in 1000..=604_800_000;
     }
 }

@@ -42,36 +42,37 @@ pub(super) enum Content {
     ForMachine(EntryKind),
 }
 
+impl Content {
+    /// What the entry of a proposal holds.
+    pub(super) fn proposed(kind: EntryKind) -> Self {
+        match kind {
+            EntryKind::Lost { offset_count } => Self::Lost {
+                offset_count,
+                max_timestamp_ms: NO_TIMESTAMP,
+            },
+            EntryKind::Batch(_) | EntryKind::Events => Self::ForMachine(kind),
+        }
+    }
+}
+
 /// The entry that carries a proposal; Raft gives it its index and term.
 pub(super) fn from_proposal(new: &NewEntry) -> Entry {
-    let kind = match new.kind {
-        EntryKind::Batch(_) => FrameKind::Batch,
-        EntryKind::Events => FrameKind::Events,
+    let (kind, data) = match new.kind {
+        EntryKind::Batch(_) => (FrameKind::Batch, new.data.clone()),
+        EntryKind::Events => (FrameKind::Events, new.data.clone()),
+        EntryKind::Lost { offset_count } => {
+            (FrameKind::Lost, lost_data(offset_count, NO_TIMESTAMP))
+        }
     };
     Entry {
         context: context(kind),
-        data: new.data.clone(),
+        data,
         ..Entry::default()
     }
 }
 
-/// The lost entries that skip `offset_count` offsets; Raft gives them their indexes and term.
-pub(super) fn lost(mut offset_count: u64) -> Vec<Entry> {
-    let mut entries = Vec::new();
-    while offset_count > 0 {
-        let count = u32::try_from(offset_count).unwrap_or(u32::MAX);
-        offset_count -= u64::from(count);
-        entries.push(Entry {
-            context: context(FrameKind::Lost),
-            data: lost_data(count, NO_TIMESTAMP),
-            ..Entry::default()
-        });
-    }
-    entries
-}
-
-/// Whether a frame stands for an entry that a repair has given up. Those of [`lost`] replace
-/// nothing: they have offsets, and fill no bytes.
+/// Whether a frame stands for an entry that a repair has given up. Those that skip offsets
+/// replace nothing: they have offsets, and fill no bytes.
 pub(super) fn is_given_up(frame: &Frame) -> bool {
     frame.kind == FrameKind::Lost && (frame.offset_count == 0 || !frame.payload.is_empty())
 }
@@ -168,6 +169,9 @@ pub(super) fn to_frame(entry: &Entry, content: Content) -> NewFrame {
             offset_count,
             max_timestamp_ms,
         } => (FrameKind::Lost, offset_count, max_timestamp_ms),
+        Content::ForMachine(EntryKind::Lost { offset_count }) => {
+            (FrameKind::Lost, offset_count, NO_TIMESTAMP)
+        }
         Content::ForMachine(EntryKind::Events) => (FrameKind::Events, 0, NO_TIMESTAMP),
         Content::ForMachine(EntryKind::Batch(facts)) => {
             (FrameKind::Batch, facts.offset_count, facts.max_timestamp_ms)

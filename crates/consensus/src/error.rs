@@ -52,7 +52,7 @@ pub enum Error {
     #[error("the shard is overloaded or has stopped")]
     ShardBusy,
     /// The replica's log and its checkpointed state do not fit together, or the log is damaged.
-    #[error("replica {} is damaged: {reason}", replica.0)]
+    #[error("replica {} is corrupt: {reason}", replica.0)]
     Damaged {
         /// The replica.
         replica: ReplicaId,

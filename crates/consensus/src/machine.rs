@@ -39,6 +39,12 @@ pub enum EntryKind {
     Batch(BatchFacts),
     /// Versioned events of the machine; takes no offset.
     Events,
+    /// Offsets that are skipped because their records may be lost. It has no data, and is applied
+    /// with [`Machine::apply_lost`].
+    Lost {
+        /// How many.
+        offset_count: u32,
+    },
 }
 
 impl EntryKind {
@@ -47,6 +53,7 @@ impl EntryKind {
         match self {
             Self::Batch(facts) => facts.offset_count,
             Self::Events => 0,
+            Self::Lost { offset_count } => *offset_count,
         }
     }
 }
@@ -89,6 +96,20 @@ pub struct NewEntry {
     pub kind: EntryKind,
     /// The batch or the encoded events. Cloning it copies no bytes.
     pub data: Bytes,
+}
+
+impl NewEntry {
+    /// The entries that skip `count` offsets. One entry takes at most `u32::MAX`.
+    pub fn skipping(mut count: u64) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let offset_count = u32::try_from(count).unwrap_or(u32::MAX);
+            count -= u64::from(offset_count);
+            (offset_count > 0).then(|| Self {
+                kind: EntryKind::Lost { offset_count },
+                data: Bytes::new(),
+            })
+        })
+    }
 }
 
 /// An entry that is durable on a majority and ready to be applied.
@@ -152,7 +173,7 @@ pub enum Refusal {
         limit: &'static str,
     },
     /// The disk is full or below its floor. Nothing was written; clears by itself. Definite.
-    #[error("the disk has no room for more records")]
+    #[error("the disk has no space for more records")]
     DiskFull,
     /// Fewer voters are in sync than the caller requires. Definite unless `appended`.
     #[error("{in_sync} replicas are in sync, {needed} are needed")]
@@ -273,7 +294,7 @@ pub trait Machine: Send + 'static {
     /// from the others).
     fn apply(&mut self, entry: &CommittedEntry) -> Result<(), InvalidEntry>;
 
-    /// Applies the placeholder that a repair wrote for lost records; their offsets stay allocated.
+    /// Applies an entry that stands for lost records; their offsets are never used again.
     /// The default fails, because a machine whose state is built from its entries cannot continue.
     fn apply_lost(
         &mut self,

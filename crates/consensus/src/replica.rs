@@ -18,6 +18,7 @@ mod execute;
 mod fetch;
 mod leadership;
 mod log_copy;
+mod loss;
 mod next_file;
 mod quarantine;
 mod read;

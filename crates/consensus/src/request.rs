@@ -119,7 +119,13 @@ pub enum LogSource {
     Recovered(FoundLog),
     /// Recovered at startup or unloaded from a replica. Its group has permanently lost its
     /// majority, so the replica restarts as the only member of a new group.
-    UncleanRecovery(FoundLog),
+    UncleanRecovery {
+        /// The log.
+        found: FoundLog,
+        /// Whether the old group may have committed entries that the log lacks. The new group then
+        /// skips the offsets that those may have had.
+        is_lossy: bool,
+    },
     /// Created now.
     New {
         /// The log's configuration.

@@ -119,6 +119,9 @@ pub struct TopicRestore {
     /// Unless this is empty, the topic gets only what was uploaded after the point: the chunks with
     /// these offsets, by partition. The offsets are fixed here so that all replicas load the same.
     pub later: Vec<Range<u64>>,
+    /// When the restore was begun, in milliseconds since the Unix epoch. All replicas work out from
+    /// it at which offset they continue. `None` below feature level 10: older brokers skip nothing.
+    pub started_ms: Option<i64>,
 }
 
 /// The state of the backup.
@@ -347,6 +350,10 @@ impl HoldCause {
 
 impl fmt::Display for PointId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "point {} of cluster {}", self.number, self.cluster)
+        write!(
+            f,
+            "restore point {} of cluster {}",
+            self.number, self.cluster
+        )
     }
 }

@@ -70,12 +70,13 @@ impl ClusterImage {
         numbered.filter(is_small)
     }
 
-    /// The replica on which a coordinator restarts empty if all its replicas were lost with their
-    /// data directories. A topic can be deleted and recreated, but a coordinator cannot: without
-    /// this, its groups would stay unusable.
+    /// The replica on which a coordinator or the schema log restarts empty if all its replicas were
+    /// lost with their data directories. A topic can be deleted and recreated, but these cannot:
+    /// without this, the groups or the registry would stay unusable.
     pub fn beginner(&self, topic: &Topic, partition: &Partition) -> Option<ReplicaAssignment> {
         let is_lost = |at: &ReplicaAssignment| partition.lost.contains(&at.id);
-        let is_empty = topic.is_internal() && partition.replicas.iter().all(is_lost);
+        let is_undeletable = topic.is_internal() || topic.id == SCHEMAS_TOPIC_ID;
+        let is_empty = is_undeletable && partition.replicas.iter().all(is_lost);
         let mut replicas = partition.replicas.iter().filter(|_| is_empty);
         let stays = |at: &&ReplicaAssignment| {
             let broker = self.broker(at.broker);

@@ -10,7 +10,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The cluster is not founded yet.
-    #[error("the cluster is not founded yet")]
+    #[error("the cluster is not bootstrapped yet")]
     NotFounded,
     /// This controller belongs to another cluster.
     #[error("this is cluster {actual}, not {asked}")]
@@ -181,7 +181,7 @@ pub enum Error {
     /// The reassignment replaces an unusable replica.
     #[error(
         "partition {partition} of topic `{topic}` gets a new replica on broker {broker} in place \
-         of one that is damaged or lost. The move would restart if cancelled. Let it finish, or \
+         of one that is corrupt or lost. The move would restart if cancelled. Let it finish, or \
          remove the broker: highwater cluster decommission {broker}"
     )]
     Rebuilt {

@@ -101,6 +101,8 @@ pub struct StartReplica {
     pub founders: Vec<ReplicaId>,
     /// The configuration in force.
     pub config: Arc<TopicConfig>,
+    /// Whether its group comes from a recovery that may have lost committed entries.
+    pub is_lossy: bool,
 }
 
 /// The actions to take and the replicas to report.
@@ -238,6 +240,7 @@ impl Plan {
                     None => partition.founders.clone(),
                 },
                 config: Arc::clone(&topic.config),
+                is_lossy: partition.last_loss == Some(group),
             };
             if partition.is_in_unclean_recovery() {
                 self.actions.push(Action::RecoverAsSoleVoter(start()));
@@ -429,6 +432,7 @@ mod tests {
             group: topic.partitions[0].group,
             founders: topic.partitions[0].founders.clone(),
             config: topic.config,
+            is_lossy: false,
         })
     }
 
@@ -482,6 +486,7 @@ mod tests {
             group: GroupId(900),
             founders: Vec::new(),
             config: topic(1).config,
+            is_lossy: true,
         });
         for presence in [Presence::Running, Presence::Stopped] {
             let present = [(here(1), presence)];

@@ -414,6 +414,10 @@ impl CoordinatorMachine {
         encode(&self.applied)
     }
 
+    pub(super) fn repair_id(&self) -> u32 {
+        self.applied.repair_id
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         self.applied.check()
     }

@@ -4,7 +4,7 @@
 //! Request handlers and metrics read here without sending that thread a command.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
@@ -24,6 +24,7 @@ pub struct CoordinatorView {
     pub controls: PendingControls,
     groups: AtomicUsize,
     members: AtomicUsize,
+    repair_id: AtomicU32,
     next_watch: AtomicU64,
     watchers: Mutex<Watchers>,
     /// The group ids, for requests made while the coordinator has no Raft leader.
@@ -46,6 +47,15 @@ impl CoordinatorView {
     pub fn ids(&self) -> Vec<String> {
         let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
         ids.iter().map(ToString::to_string).collect()
+    }
+
+    /// Identifies the latest repair that gave up entries of this coordinator; 0 if there was none.
+    pub fn repair_id(&self) -> u32 {
+        self.repair_id.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn publish_repair_id(&self, repair_id: u32) {
+        self.repair_id.store(repair_id, Ordering::Relaxed);
     }
 
     /// Publishes the numbers of groups and members.

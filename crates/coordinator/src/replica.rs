@@ -100,6 +100,7 @@ impl CoordinatorReplica {
             .transactions
             .publish_all(self.machine.applied_transactions());
         self.view.publish_counts(self.machine.counts());
+        self.view.publish_repair_id(self.machine.repair_id());
         self.view
             .publish_ids(self.machine.applied_groups().cloned().collect());
         let published = self.view.controls.groups();

@@ -35,6 +35,7 @@ pub(super) fn encode(state: &State) -> Bytes {
         version: VERSION,
         groups: state.groups.iter().map(encode_group).collect(),
         transactions,
+        repair_id: state.repair_id,
     };
     snapshot.encode_to_vec().into()
 }
@@ -78,7 +79,10 @@ fn state_of(snapshot: &[u8]) -> Result<State, String> {
     if !KNOWN_VERSIONS.contains(&snapshot.version) {
         return Err(format!("version {} is not known", snapshot.version));
     }
-    let mut state = State::default();
+    let mut state = State {
+        repair_id: snapshot.repair_id,
+        ..State::default()
+    };
     for group in snapshot.groups {
         let id: Arc<str> = group.group_id.as_str().into();
         let entry = decode_group(group).map_err(|reason| format!("group {id}: {reason}"))?;

@@ -32,6 +32,8 @@ pub(super) struct State {
     /// Upper bound on the snapshot size of all groups.
     pub(super) bytes: usize,
     pub(super) transactions: Table,
+    /// Identifies the latest repair that gave up entries of the log; 0 if there was none.
+    pub(super) repair_id: u32,
 }
 
 impl State {

@@ -31,7 +31,7 @@ pub enum GroupKind {
     Classic(Generation),
     /// A share group, over either API.
     Share {
-        /// Whether it was founded over gRPC, which decides the defaults of its configs.
+        /// Whether it was created over gRPC, which decides the defaults of its configs.
         is_native: bool,
     },
 }

@@ -1,6 +1,6 @@
 //! Counts of records, which are differences of offsets and so not always exact.
 
-use highwater_client::{PartitionDescription, lag};
+use highwater_client::{Losses, PartitionDescription, lag};
 use serde::Serialize;
 
 /// How a count of records relates to the true number.
@@ -49,12 +49,13 @@ impl Accuracy {
 }
 
 /// The offsets of a partition that a group can lag behind.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) start: u64,
     pub(crate) end: u64,
     /// Compaction has removed records below this offset only.
     pub(crate) clean_offset: u64,
+    pub(crate) losses: Losses,
 }
 
 impl Held {
@@ -64,15 +65,16 @@ impl Held {
             start: partition.start.0,
             end: partition.end_of_records().0,
             clean_offset: partition.compaction().map_or(0, |it| it.clean_offset.0),
+            losses: partition.losses.clone(),
         })
     }
 
-    pub(crate) fn lag(self, committed: Option<u64>) -> u64 {
-        lag::records(committed, self.start..self.end)
+    pub(crate) fn lag(&self, committed: Option<u64>) -> u64 {
+        lag::records(committed, self.start..self.end, &self.losses)
     }
 
     /// That of a lag, or without a commit of the records that it holds.
-    pub(crate) fn accuracy(held: Option<Self>, committed: Option<u64>) -> Accuracy {
+    pub(crate) fn accuracy(held: Option<&Self>, committed: Option<u64>) -> Accuracy {
         let Some(held) = held else {
             return Accuracy::AtLeast;
         };
@@ -95,8 +97,9 @@ mod tests {
             start: 0,
             end: 20,
             clean_offset: 10,
+            ..Held::default()
         };
-        let of = |committed| Held::accuracy(Some(held), committed);
+        let of = |committed| Held::accuracy(Some(&held), committed);
         assert_eq!(
             [of(None), of(Some(9)), of(Some(10))],
             [AtMost, AtMost, Exact]

@@ -66,7 +66,7 @@ pub async fn explain_group(
         Ok(Err(error)) => return without_group(group, &error).ok_or(error),
         Err(_) => {
             let seconds = COORDINATOR_PATIENCE.as_secs();
-            let silence = format!("no coordinator of the group answered within {seconds} s");
+            let silence = format!("no coordinator of the group responded within {seconds} s");
             return Ok(vec![Line::of_group(no_coordinator(&silence))]);
         }
     };

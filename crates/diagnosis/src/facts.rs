@@ -83,6 +83,7 @@ pub(crate) struct PartitionFacts {
     /// The offsets before `end` that lie behind the last committed record.
     pub(crate) trailing_gap: u64,
     pub(crate) clean_offset: u64,
+    pub(crate) losses: highwater_client::Losses,
     /// Its leader has the records below this offset only in the bucket.
     pub(crate) evicted_below: u64,
     /// The newest timestamp of its records, in milliseconds since the Unix epoch.
@@ -109,6 +110,7 @@ impl PartitionFacts {
             start: self.start,
             end: self.end - self.trailing_gap,
             clean_offset: self.clean_offset,
+            losses: self.losses.clone(),
         }
     }
 }

@@ -194,6 +194,7 @@ impl Brokers {
             end: newest.end.0,
             trailing_gap: newest.end.0.saturating_sub(newest.end_of_records().0),
             clean_offset: newest.compaction().map_or(0, |it| it.clean_offset.0),
+            losses: newest.losses.clone(),
             evicted_below: by_leader
                 .and_then(|seen| seen.remote)
                 .map_or(0, |remote| remote.local_start.0),

@@ -121,9 +121,13 @@ pub(crate) fn without_members(
     lag: &str,
     start: &str,
 ) -> Verdict {
-    let since_when = group.empty_since_ms.map_or(String::new(), |then_ms| {
-        format!(" since {} ago", span(since(then_ms, group.now_ms)))
-    });
+    let has_no_members = match group.empty_since_ms {
+        Some(then_ms) => format!(
+            "has had no members for {}",
+            span(since(then_ms, group.now_ms))
+        ),
+        None => "has no members".to_owned(),
+    };
     // Ignore a member that was removed earlier: others took over its partitions, and have left
     // voluntarily since.
     let emptied = |fenced: &&FencedMember| {
@@ -136,14 +140,14 @@ pub(crate) fn without_members(
     match last.clone().find(had).or(last.next()) {
         Some(fenced) => {
             let why = format!(
-                "the group has no members{since_when}: {}; {lag}; find out why that process \
+                "the group {has_no_members}: {}; {lag}; find out why that process \
                  stopped or stalled, and start it again",
                 removal(fenced, group.now_ms)
             );
             Verdict::new(Cause::MemberFenced, why)
         }
         None => {
-            let why = format!("the group has no members{since_when}; {lag}; {start}");
+            let why = format!("the group {has_no_members}; {lag}; {start}");
             Verdict::new(Cause::NoMember, why)
         }
     }
@@ -403,10 +407,10 @@ impl<'a> Case<'a> {
         if offset < start {
             let why = format!(
                 "retention or a trim deleted {} records that the group had not read: it committed \
-                 {offset} and the first record left is {start}. Highwater's consumers stop with an \
-                 error unless they skip deleted records, and Kafka's follow auto.offset.reset; to \
-                 go on, stop the members and run: highwater group seek {group} --to start \
-                 --topics {topic}",
+                 {offset} and the first record left is {start}. Highwater consumers stop with an \
+                 error unless they skip deleted records, and Kafka consumers follow \
+                 auto.offset.reset; to go on, stop the members and run: highwater group seek \
+                 {group} --to start --topics {topic}",
                 start - offset
             );
             return Some(Verdict::new(Cause::RecordsLost, why));
@@ -414,8 +418,9 @@ impl<'a> Case<'a> {
         (offset > end).then(|| {
             let why = format!(
                 "the group committed {offset} and the partition ends at {end}: records that it had \
-                 read were lost, as in a recovery; stop the members and set the offset: highwater \
-                 group seek {group} --to end --topics {topic}"
+                 read were lost, as when a cluster starts from copied directories; stop the \
+                 members and set the offset: highwater group seek {group} --to end --topics \
+                 {topic}"
             );
             Verdict::new(Cause::CommittedBeyondEnd, why)
         })
@@ -463,7 +468,7 @@ impl<'a> Case<'a> {
 
     fn unread(&self, committed: Option<u64>) -> String {
         let held = self.partition.held();
-        Held::accuracy(Some(held), committed).show(held.lag(committed))
+        Held::accuracy(Some(&held), committed).show(held.lag(committed))
     }
 
     /// How much there is to read.

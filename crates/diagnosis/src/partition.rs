@@ -138,7 +138,7 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
             return Some(Verdict::new(
                 Cause::LeaderUnreachable,
                 format!(
-                    "broker {leader} leads it and does not answer here ({problem}); check the \
+                    "broker {leader} leads it and does not respond here ({problem}); check the \
                      network between here and that broker"
                 ),
             ));
@@ -350,7 +350,7 @@ fn moving(facts: &PartitionFacts) -> Option<Verdict> {
 
 fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
     let leader = facts.leader.unwrap_or_default();
-    let held = facts.end.saturating_sub(facts.start);
+    let held = facts.losses.records_in(facts.start..facts.end);
     let records = match (held, facts.newest_ms, &facts.compaction) {
         (0, ..) => "it holds no records".to_owned(),
         (.., Some((dirty_bytes, status))) => format!("{dirty_bytes} bytes are dirty and {status}"),
@@ -411,7 +411,7 @@ fn told(replica: &ReplicaFacts, standing: Standing, now_ms: i64) -> Option<Strin
     let broker = replica.broker;
     match (&replica.health, standing) {
         (ReplicaHealth::Silent(problem), Standing::Down) => {
-            Some(format!("broker {broker} does not answer here ({problem})"))
+            Some(format!("broker {broker} does not respond here ({problem})"))
         }
         (ReplicaHealth::Failed(finding), Standing::Failed) => {
             let ago = finding.since_ms.map_or(String::new(), |since_ms| {

@@ -147,7 +147,9 @@ fn end_text(group: &str, partition: &PartitionFacts, state: &QueueState) -> Stri
     let group = quoted(group);
     let end = state.next_offset;
     let given_up = state.rejected + state.exhausted;
-    let skipped = state.initial_offset.saturating_sub(partition.start);
+    let skipped = partition
+        .losses
+        .records_in(partition.start..state.initial_offset);
     if state.dead_letters > 0 {
         format!(
             "nothing is left to deliver up to offset {end}, but the queue has given up {}; see \

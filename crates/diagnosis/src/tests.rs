@@ -247,7 +247,7 @@ fn a_staged_offset_is_not_blamed_on_the_program() {
 fn a_leader_that_does_not_answer_here_is_not_down() {
     let mut facts = replicated();
     facts.replicas[0].health = ReplicaHealth::Silent("timed out".to_owned());
-    let words = ["broker 1 leads it and does not answer here (timed out)"];
+    let words = ["broker 1 leads it and does not respond here (timed out)"];
     assert_said(&of_topic(&facts), Cause::LeaderUnreachable, &words);
 }
 
@@ -334,12 +334,12 @@ fn a_follower_with_a_full_journal_is_named_when_writes_need_it() {
 
 #[test]
 fn only_the_partition_that_refuses_new_producers_says_so() {
-    let full = finding(FindingReason::TooManyProducers, "none can make room");
+    let full = finding(FindingReason::TooManyProducers, "none can be evicted");
     let mut facts = replicated();
     facts.leader_findings = vec![full.clone()];
     assert_said(&of_topic(&facts), Cause::Serving, &["takes records"]);
     facts.leading_replica_finding = Some(full);
-    let words = ["broker 1 leads it and refuses new producers as THROTTLED: none can make room"];
+    let words = ["broker 1 leads it and refuses new producers as THROTTLED: none can be evicted"];
     assert_said(&of_topic(&facts), Cause::TooManyProducers, &words);
 }
 
@@ -591,7 +591,7 @@ fn members_that_are_not_there_are_told() {
     facts.members.clear();
     facts.empty_since_ms = Some(NOW_MS - 7_000);
     let verdict = explain_partition(&facts, &replicated());
-    assert_said(&verdict, Cause::NoMember, &["since 7 s ago"]);
+    assert_said(&verdict, Cause::NoMember, &["no members for 7 s"]);
     facts.fenced = vec![FencedMember {
         id: "m".to_owned(),
         instance_id: None,
@@ -609,7 +609,7 @@ fn members_that_are_not_there_are_told() {
     // Others took over what it had, and left by themselves.
     facts.empty_since_ms = Some(NOW_MS - 2_000);
     let verdict = explain_partition(&facts, &replicated());
-    assert_said(&verdict, Cause::NoMember, &["since 2 s ago"]);
+    assert_said(&verdict, Cause::NoMember, &["no members for 2 s"]);
 }
 
 #[test]
@@ -632,16 +632,30 @@ fn an_empty_group_is_told_of_lost_records_and_of_commits_from_outside() {
 }
 
 #[test]
-fn every_cause_has_a_name_of_its_own_that_is_documented() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let page = std::fs::read_to_string(root.join("docs/reference/diagnostics.md")).unwrap();
+fn every_cause_has_a_name_of_its_own() {
     let names: BTreeSet<_> = Cause::ALL.iter().map(|cause| cause.name()).collect();
     assert_eq!(names.len(), Cause::ALL.len());
-    for cause in Cause::ALL {
-        let row = format!("| `{}` | {} |", cause.name(), cause.progress().name());
-        assert!(
-            page.contains(&row),
-            "{row} is not in docs/reference/diagnostics.md"
-        );
+}
+
+fn table_of(causes: &[Cause]) -> String {
+    let mut table = "| cause | progress | what it means | what to do |\n".to_owned();
+    table += "|---|---|---|---|\n";
+    for cause in causes {
+        let name = cause.name();
+        let progress = cause.progress().name();
+        let (meaning, remedy) = cause.documentation();
+        table += &format!("| `{name}` | {progress} | {meaning} | {remedy} |\n");
     }
+    table
+}
+
+#[test]
+fn the_manual_explains_every_cause() {
+    use highwater_testscript::pages::assert_section;
+
+    let page = "docs/reference/diagnostics.md";
+    let first_of_queues = Cause::ALL.iter().position(|it| *it == Cause::QueueOpening);
+    let (general, of_queues) = Cause::ALL.split_at(first_of_queues.unwrap());
+    assert_section(page, "causes", &table_of(general));
+    assert_section(page, "causes in share groups", &table_of(of_queues));
 }

@@ -5,9 +5,9 @@ use clap::ValueEnum;
 /// Form of the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// For programs; docs/reference/json.md gives the shapes.
+    /// JSON, as described in docs/reference/json.md.
     Json,
     /// Records as comma-separated rows.
     Csv,

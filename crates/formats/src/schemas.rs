@@ -20,19 +20,20 @@ const MAX_NOTES: usize = 10;
 /// The options that make `produce` encode JSON.
 #[derive(Clone, Debug, Default, Args)]
 pub struct SchemaOptions {
-    /// Encode each value (JSON or a row) with this schema of the registry [default version: latest]
+    /// Encode each value (JSON or a row) with this schema from the registry [default version:
+    /// latest]
     #[arg(long, value_name = "SUBJECT[:VERSION]")]
     pub schema: Option<String>,
 
-    /// The same for each key
+    /// Encode each key with this schema from the registry [default version: latest]
     #[arg(long, value_name = "SUBJECT[:VERSION]")]
     pub key_schema: Option<String>,
 
-    /// The message of a Protobuf --schema [default: its first]
+    /// Message type to use if --schema is a Protobuf schema [default: the first message]
     #[arg(long, value_name = "NAME", requires = "schema")]
     pub message: Option<String>,
 
-    /// The same for a Protobuf --key-schema
+    /// Message type to use if --key-schema is a Protobuf schema [default: the first message]
     #[arg(long, value_name = "NAME", requires = "key_schema")]
     pub key_message: Option<String>,
 }

@@ -63,6 +63,21 @@ impl Admin {
         Ok(Response::new(described.encode()))
     }
 
+    pub(crate) async fn describe_topics(
+        &self,
+        request: Request<v1::DescribeTopicsRequest>,
+    ) -> Result<Response<v1::DescribeTopicsResponse>, Status> {
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+        let configs = request.configs();
+        let described = self
+            .topics
+            .describe_many(&caller, &request.names, request.as_known_here, configs)
+            .await?;
+        let topics = described.iter().map(Wire::encode).collect();
+        Ok(Response::new(v1::DescribeTopicsResponse { topics }))
+    }
+
     pub(crate) async fn alter_topic(
         &self,
         request: Request<v1::AlterTopicRequest>,

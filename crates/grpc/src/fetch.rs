@@ -198,7 +198,7 @@ pub(super) fn data(found: Found) -> Option<Data> {
 fn check(config: &FetchConfig, request: &v1::FetchRequest) -> Result<(), ApiError> {
     if request.max_bytes == 0 {
         return Err(invalid(
-            "`max_bytes` is 0: say how many bytes the answer may have",
+            "`max_bytes` is 0: say how many bytes the response may have",
         ));
     }
     check_at_most(

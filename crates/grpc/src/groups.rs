@@ -208,6 +208,7 @@ impl Groups {
         Ok(Response::new(v1::FetchOffsetsResponse {
             offsets,
             unstable,
+            loss_epoch: found.loss_epoch,
         }))
     }
 

@@ -6,7 +6,9 @@ use highwater_net::access::Caller;
 use highwater_operations::{
     ElectionWait, FoundOffset, Isolation, LOOKUPS_AT_ONCE, OffsetAt, Reader, within,
 };
+use highwater_proto::loss::Losses;
 use highwater_proto::task::join_all;
+use highwater_proto::wire::Wire as _;
 use highwater_proto::{ApiError, v1};
 use highwater_storage::Offset;
 use tonic::{Request, Response, Status};
@@ -69,19 +71,23 @@ impl Offsets {
         }
         let mut offsets = Vec::with_capacity(items.len());
         for (item, outcome) in items.into_iter().zip(outcomes) {
-            let (found, error) = match outcome {
-                Ok(found) => (Some(found), None),
-                Err(error) => {
-                    let error = item_error(&self.0.metrics, "ListOffsets", error);
-                    (None, Some(error))
-                }
+            let listed = match outcome {
+                Ok(found) => v1::ListedOffset {
+                    offset: found.offset.map(|offset| offset.0),
+                    timestamp_ms: found.timestamp_ms.unwrap_or(-1),
+                    leader_epoch: found.leader_epoch,
+                    losses: Losses::encode(&found.losses),
+                    ..v1::ListedOffset::default()
+                },
+                Err(error) => v1::ListedOffset {
+                    error: Some(item_error(&self.0.metrics, "ListOffsets", error)),
+                    timestamp_ms: -1,
+                    ..v1::ListedOffset::default()
+                },
             };
             offsets.push(v1::ListedOffset {
                 partition: item.partition,
-                error,
-                offset: found.and_then(|found| found.offset).map(|offset| offset.0),
-                timestamp_ms: found.and_then(|found| found.timestamp_ms).unwrap_or(-1),
-                leader_epoch: found.map_or(0, |found| found.leader_epoch),
+                ..listed
             });
         }
         Ok(Response::new(v1::ListOffsetsResponse { offsets }))

@@ -11,6 +11,7 @@ use highwater_proto::description::TransactionOwner;
 use highwater_proto::transaction::Outcome;
 use highwater_proto::wire::Wire;
 use highwater_proto::{BrokerId, CollectTree as _, PartitionIndex, v1};
+use highwater_storage::Offset;
 use tonic::{Request, Response, Status};
 
 use super::decode::{caller, partition};
@@ -19,7 +20,7 @@ use super::transactions::identity;
 
 /// The recovery service.
 #[derive(Clone)]
-pub(crate) struct Recovery(pub(crate) ops::Recovery);
+pub(crate) struct Recovery(pub(crate) ops::Recovery, pub(crate) ops::Topics);
 
 impl Recovery {
     pub(crate) async fn describe_leaderless(
@@ -60,6 +61,21 @@ impl Recovery {
         };
         self.0.recover(&caller, recover).await?;
         Ok(Response::new(v1::RecoverPartitionResponse {}))
+    }
+
+    pub(crate) async fn skip_offsets(
+        &self,
+        request: Request<v1::SkipOffsetsRequest>,
+    ) -> Result<Response<v1::SkipOffsetsResponse>, Status> {
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+        let named = partition(request.partition.as_ref());
+        let offsets = Offset(request.start_offset)..Offset(request.end_offset);
+        let ownership = ops::Ownership::overridden_if(request.override_owner);
+        self.1
+            .skip_offsets(&caller, &named, offsets, ownership)
+            .await?;
+        Ok(Response::new(v1::SkipOffsetsResponse {}))
     }
 }
 
@@ -130,5 +146,6 @@ fn replica_state(replica: RemainingReplica) -> v1::ReplicaState {
         has_lost_cache: replica.has_lost_cache,
         is_damaged: replica.is_damaged,
         has_stale_voters: replica.has_stale_voters,
+        is_repaired: replica.is_repaired,
     }
 }

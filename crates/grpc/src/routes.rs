@@ -73,6 +73,7 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Methods {
         admin_service for admin => {
             CREATE_TOPIC: create_topic,
             DESCRIBE_TOPIC: describe_topic,
+            DESCRIBE_TOPICS: describe_topics,
             ALTER_TOPIC: alter_topic,
             DELETE_TOPIC: delete_topic,
             ADD_PARTITIONS: add_partitions,
@@ -114,9 +115,10 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Methods {
             DESCRIBE_CONFIGS: describe_configs,
             ALTER_CONFIGS: alter_configs,
         }
-        recovery_service for Recovery(operations.recovery.clone()) => {
+        recovery_service for Recovery(operations.recovery.clone(), operations.topics.clone()) => {
             DESCRIBE_LEADERLESS: describe_leaderless,
             RECOVER_PARTITION: recover_partition,
+            SKIP_OFFSETS: skip_offsets,
         }
         remote_service for Remote(operations.backups.clone()) => {
             DESCRIBE_REMOTE: describe_remote,

@@ -75,9 +75,9 @@ impl Pages {
         if self.token.is_some() {
             "send the content of server.http.token_file as `authorization: Bearer TOKEN`\n"
         } else {
-            "with logins enforced, only the broker's system user and root may read this page. For \
-             other users, set server.http.token_file and send its content as `authorization: \
-             Bearer TOKEN`\n"
+            "with authentication enforced, only the broker's system user and root may read this \
+             page. For other users, set server.http.token_file and send its content as \
+             `authorization: Bearer TOKEN`\n"
         }
     }
 

@@ -169,7 +169,7 @@ impl Fetch<'_> {
             push(
                 &mut self.topics,
                 wanted,
-                response.expect("each partition has an answer"),
+                response.expect("each partition has a response"),
             );
         }
     }
@@ -212,7 +212,7 @@ impl Fetch<'_> {
         };
         let (mut polled, isolation) = (polled.into_iter(), ids::isolation(request.isolation_level));
         let answer = |wanted: Wanted<'_>| {
-            let polled = polled.next().expect("each partition has an answer");
+            let polled = polled.next().expect("each partition has a response");
             let is_pending = polled.outcome.as_ref().is_ok_and(|read| {
                 matches!(read.found, Found::Awaits(_))
                     || read.next_offset < isolation.end(read.marks)

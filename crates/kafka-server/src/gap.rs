@@ -10,7 +10,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use highwater_proto::{Offset, batch};
 
-/// The most offsets that one batch skips. The next fetch gets the rest.
+/// The most offsets that one batch takes.
 const MAX_SKIPPED: u32 = 1 << 30;
 
 /// What a client is sent.
@@ -38,12 +38,13 @@ impl GapAnswer {
         }
     }
 
-    /// The batch for these offsets, which begin at the one asked for.
+    /// The batch for these offsets, which begin at the one asked for. An empty batch takes the last
+    /// of them, so it passes a gap of any length. After a placeholder, the next fetch goes on.
     pub(super) fn batch(self, gap: Range<u64>) -> Option<Bytes> {
         let count = u32::try_from(gap.end - gap.start).map_or(MAX_SKIPPED, |n| n.min(MAX_SKIPPED));
         match self {
             Self::EmptyBatch => Some(batch::empty(
-                Offset(gap.start),
+                Offset(gap.end - u64::from(count)),
                 count,
                 batch::NO_LEADER_EPOCH,
             )),

@@ -195,7 +195,9 @@ async fn named_offsets(
         bytes: size_of_val(wanted),
         ..asker
     };
-    let FetchedOffsets { offsets, unstable } = groups
+    let FetchedOffsets {
+        offsets, unstable, ..
+    } = groups
         .committed(&call.caller, asker, Some(&named), stability)
         .await?;
     let mut topics = Vec::new();
@@ -222,7 +224,9 @@ async fn all_offsets(
     asker: Asker<'_>,
     stability: Stability,
 ) -> Result<Vec<OffsetFetchResponseTopics>, ApiError> {
-    let FetchedOffsets { offsets, unstable } = groups
+    let FetchedOffsets {
+        offsets, unstable, ..
+    } = groups
         .committed(&call.caller, asker, None, stability)
         .await?;
     let mut topics = Vec::new();

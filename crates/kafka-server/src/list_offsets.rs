@@ -178,6 +178,7 @@ async fn find_one(
             offset: Some(offset),
             timestamp_ms,
             leader_epoch,
+            ..
         }) => ListOffsetsPartitionResponse {
             offset: ids::offset(offset),
             timestamp: timestamp_ms.unwrap_or(-1),

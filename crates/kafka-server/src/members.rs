@@ -34,7 +34,7 @@ pub(super) fn label(name: &str) -> &str {
 /// The epoch that a heartbeat tells a member.
 pub(super) fn epoch(epoch: i64) -> Result<i32, ApiError> {
     i32::try_from(epoch).map_err(|_| {
-        let message = "the group's epoch is too large for Kafka's protocol: use another group";
+        let message = "the group's epoch is too large for the Kafka protocol: use another group";
         ApiError::new(Reason::LimitExceeded, message)
     })
 }

@@ -44,7 +44,7 @@ pub(super) enum Refusal {
     NoSession,
     #[error("the share session expects another epoch: open it again, by a fetch with the epoch 0")]
     WrongEpoch,
-    #[error("the broker has no room for the share session: try again later, or raise {0}")]
+    #[error("the broker has no capacity for the share session: try again later, or raise {0}")]
     NoRoom(&'static str),
     #[error(
         "the user's share sessions would take more than three quarters of what other users leave \

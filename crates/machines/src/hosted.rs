@@ -15,8 +15,8 @@ use highwater_partition::{
 };
 use highwater_proto::is_topic_name;
 use highwater_proto::{ApiError, PartitionIndex, Reason, TopicId, TopicIdPartition};
-use highwater_storage::LogReader;
 use highwater_storage::mutex::lock;
+use highwater_storage::{LogReader, TailKind};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -78,7 +78,7 @@ impl HostedPartition {
         match self.shards.ask(self.group, operation).await {
             Ok(Err(highwater_storage::Error::Invalid { reason })) => Err(reason),
             Ok(done) => done.map_err(|error| error.to_string()),
-            Err(_) => Err("the replica does not answer".to_owned()),
+            Err(_) => Err("the replica does not respond".to_owned()),
         }
     }
 
@@ -119,6 +119,12 @@ impl HostedPartition {
         self.elect_if_needed();
         let leads = |role: PartitionRole| !role.is_opening();
         self.shared.wait_until(by, leads).await
+    }
+
+    /// Whether a repair has taken the replica out of its group, and has left it without damage.
+    pub fn is_out_of_group(&self) -> bool {
+        let kind = self.reader.lost_tail().map(|lost| lost.kind);
+        kind == Some(TailKind::OutOfGroup) && self.reader.damaged_ranges().is_empty()
     }
 
     /// Triggers an election if the partition has not needed a leader since startup.

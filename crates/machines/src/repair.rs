@@ -5,6 +5,7 @@
 //! stored with the repair, and no entry records it: that is right only for a group's only member.
 
 mod damaged_log;
+mod lost_tails;
 mod members;
 mod transactions;
 
@@ -25,6 +26,7 @@ use highwater_storage::{
 pub use members::is_sole_voter;
 use members::{is_alone, replica_of};
 pub use transactions::Settlement;
+use uuid::Uuid;
 
 use crate::tail::events;
 
@@ -37,6 +39,8 @@ pub struct Aftermath {
     pub loses_commits: bool,
     /// Whether the controller's log has lost entries that other brokers may have.
     pub needs_recovery: bool,
+    /// The logs of partitions that cannot vote beside their other replicas any more.
+    pub out_of_group: Vec<LogId>,
     /// Whether transactional producers must be stopped, because they cannot be fenced.
     pub has_unfenced_producers: bool,
 }
@@ -53,6 +57,7 @@ impl Aftermath {
             loses_configs: due.controller.is_some(),
             loses_commits: due.loses_commits,
             needs_recovery: !due.controller.iter().all(is_amendable),
+            out_of_group: lost_tails::out_of_group(plan),
             has_unfenced_producers: due.has_unknown_coordinators
                 || !due.coordinators.iter().all(is_amendable),
         }
@@ -106,9 +111,15 @@ pub fn accept_loss(
 ) -> highwater_storage::Result<Aftermath> {
     let due = Amendments::of(&plan, image, &settlement);
     let (mut unfenced, mut states) = (due.coordinators, settlement.states);
+    let mut shortened = unfenced.clone();
+    shortened.retain(|log| is_shortened(&plan, *log));
     let mut fence = |found: &RecoveredLog| {
-        unfenced.get(&found.log.id())?;
-        retire_producers(found).inspect(|_| _ = unfenced.remove(&found.log.id()))
+        let log = unfenced.get(&found.log.id())?;
+        // A count of the repairs would not do, because the loss may have taken it back.
+        let repair_id = shortened
+            .contains(log)
+            .then(|| Uuid::new_v4().as_fields().0.max(1));
+        retire_producers(found, repair_id).inspect(|_| _ = unfenced.remove(&found.log.id()))
     };
     // Logs that keep their end come first: a repair that is killed may find no loss the next time.
     let early = plan
@@ -116,7 +127,9 @@ pub fn accept_loss(
         .iter()
         .filter(|it| !is_shortened(&plan, it.log.id()));
     states.extend(early.filter_map(|found| Some((found.log.id(), fence(found)?))));
-    plan.advance(states)?;
+    let out_of_group = lost_tails::out_of_group(&plan);
+    let tails = lost_tails::of(&plan);
+    plan.advance(states, &tails)?;
     let repaired: BTreeSet<_> = plan.findings().iter().map(|it| it.log).collect_tree();
     let mut needs_recovery = false;
     plan.execute_with(applied_offset, |logs| {
@@ -134,11 +147,7 @@ pub fn accept_loss(
             };
             match amended {
                 Some(applied) => found.applied = applied,
-                // Otherwise it would pass for whole until the recovery.
-                None if is_controller => {
-                    found.log.note_lost_events();
-                    needs_recovery = true;
-                }
+                None if is_controller => needs_recovery = true,
                 None => {}
             }
         }
@@ -147,6 +156,7 @@ pub fn accept_loss(
         loses_configs: due.controller.is_some(),
         loses_commits: due.loses_commits,
         needs_recovery,
+        out_of_group,
         has_unfenced_producers: due.has_unknown_coordinators || !unfenced.is_empty(),
     })
 }
@@ -181,16 +191,19 @@ fn skip_ids(found: &RecoveredLog) -> Option<AppliedState> {
     state_after(
         found,
         &frames,
-        machine.image().after_lost_entries()?.snapshot(),
+        machine
+            .image()
+            .after_lost_entries(Uuid::new_v4())?
+            .snapshot(),
     )
 }
 
 /// `None` if the state stays as it is.
-fn retire_producers(found: &RecoveredLog) -> Option<AppliedState> {
+fn retire_producers(found: &RecoveredLog, repair_id: Option<u32>) -> Option<AppliedState> {
     let limits = coordinator::Limits::default();
     let machine = CoordinatorMachine::new(&found.applied.snapshot, limits).ok()?;
     let frames = unapplied(found)?;
-    let snapshot = machine.snapshot_after_lost_entries(events(&frames));
+    let snapshot = machine.snapshot_after_lost_entries(events(&frames), repair_id);
     state_after(found, &frames, snapshot.ok()?)
 }
 

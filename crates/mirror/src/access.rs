@@ -1,20 +1,22 @@
 //! Copies access rules, quotas and users into a Highwater cluster.
 
+mod authority;
 mod plan;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use highwater_client::access::{Limits, Outcome, QuotaEntity, Rule, User};
 
+use self::authority::partly_finished;
 use self::plan::{Plan, Sides, Step};
-use crate::retry::Retry;
-use crate::way_back::partly_finished;
-use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Mirror, Options, Result, Trust};
+use crate::context::now_ms;
+use crate::retry::{Backoff, Retry};
+use crate::{Cluster, Error, ErrorKind, Event, HighwaterCluster, Mirror, Options, Result};
 
 /// What the failures of an [`AccessCopy`] are about.
-pub const SUBJECT: &str = "access rules, quotas and users";
+pub const SUBJECT: &str = "ACLs, quotas and users";
 /// How long a finish may take to reach all of its topics.
 const FINISHING: Duration = Duration::from_secs(10);
 
@@ -45,13 +47,25 @@ impl Access {
     }
 }
 
-/// The copy of one cluster's [`Access`]. It keeps no state in the target, where whoever could write
-/// it could have rules removed.
+/// What a copy removes of the access control that only the target has. A run that follows also
+/// removes whatever it sees disappear from the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// Nothing.
+    Nothing,
+    /// Allow rules, users and their passwords. Deny rules, blocks and quotas stay.
+    Grants,
+    /// Everything.
+    All,
+}
+
+/// The copy of one cluster's [`Access`]. It keeps no list of what it has copied in the target,
+/// where whoever could write that list could have deny rules removed.
 pub struct AccessCopy<'a> {
     source: &'a dyn Cluster,
     target: &'a HighwaterCluster,
     options: &'a Options,
-    prunes: bool,
+    removal: Removal,
     report: &'a dyn Fn(Event),
     retry: Retry<'a>,
     /// All that the target may have from the source. What has gone from there is removed.
@@ -61,19 +75,19 @@ pub struct AccessCopy<'a> {
 }
 
 impl<'a> AccessCopy<'a> {
-    /// If it `prunes`, it also removes what only the target has.
+    /// A copy that passes its notes and failures to `report`.
     pub fn new(
         source: &'a dyn Cluster,
         target: &'a HighwaterCluster,
         options: &'a Options,
-        prunes: bool,
+        removal: Removal,
         report: &'a dyn Fn(Event),
     ) -> Self {
         Self {
             source,
             target,
             options,
-            prunes,
+            removal,
             report,
             retry: Retry::new(options, report),
             copied: RefCell::default(),
@@ -81,27 +95,44 @@ impl<'a> AccessCopy<'a> {
         }
     }
 
-    /// Runs the `mirror`'s copy of the `records`. Beside it, if its `topics` vouch for the source,
-    /// copies once or, with [`Options::follow`], at each interval until that ends or is finished.
-    pub async fn run_beside(
-        &self,
-        records: impl Future<Output = ()>,
-        mirror: &Mirror<'_>,
-        topics: &[String],
-    ) {
-        let trust = &match mirror.trust(topics, self.prunes).await {
-            Ok(trust) => trust,
-            Err(error) => {
-                self.fail(SUBJECT.into(), error);
-                return records.await;
-            }
-        };
+    /// Checks that the source may replace the target's access control, by the links of the
+    /// `mirror`'s `topics`. Call it before a run. It changes nothing.
+    ///
+    /// # Errors
+    /// The target does not follow the source, or has grants of its own that nobody has given up.
+    pub async fn check(&self, mirror: &Mirror<'_>, topics: &[String]) -> Result<()> {
+        let is_replaced = authority::check(mirror, topics).await?;
+        if is_replaced || self.removal != Removal::Grants {
+            return Ok(());
+        }
+        let (source, target, me) = self.retry.run(async || self.read().await).await?;
+        let own = plan::own_grants(&source, &target, &me);
+        if own.is_empty() {
+            return Ok(());
+        }
+        let problem = format!(
+            "the target has grants that the source lacks, which a copy would remove:\n  - {}",
+            own.join("\n  - ")
+        );
+        Err(Error::permanent(problem).remedy(
+            "for a standby, add --prune to remove them. To keep them, add --merge: then a \
+             permission that the source revokes while no copy runs stays too",
+        ))
+    }
+
+    /// Runs the `mirror`'s copy of the `records`, and copies once after it. With
+    /// [`Options::follow`] it copies beside it at each interval, until that ends or is finished.
+    pub async fn run_beside(&self, records: impl Future<Output = ()>, mirror: &Mirror<'_>) {
         if !self.options.follow {
-            tokio::join!(records, self.run(trust));
-            return;
+            records.await;
+            return self.run(mirror).await;
         }
         let following = async {
-            self.run(trust).await;
+            let mut backoff = Backoff::default();
+            while !mirror.follows().await.unwrap_or(true) {
+                backoff.pause().await;
+            }
+            self.run(mirror).await;
             // That ends at the first finished topic. If all are, the records end meanwhile.
             tokio::time::sleep(FINISHING.saturating_add(self.options.interval)).await;
             self.fail(SUBJECT.into(), partly_finished());
@@ -113,9 +144,9 @@ impl<'a> AccessCopy<'a> {
         }
     }
 
-    async fn run(&self, trust: &Trust<'_, '_>) {
+    async fn run(&self, mirror: &Mirror<'_>) {
         loop {
-            match self.retry.run(async || self.round(trust).await).await {
+            match self.retry.run(async || self.round(mirror).await).await {
                 Err(error) if error.kind == ErrorKind::Finished => return,
                 Err(error) => self.fail(SUBJECT.into(), error),
                 Ok(()) => {}
@@ -129,19 +160,26 @@ impl<'a> AccessCopy<'a> {
         }
     }
 
-    async fn round(&self, trust: &Trust<'_, '_>) -> Result<()> {
+    /// Both sides, and the user who copies.
+    async fn read(&self) -> Result<(Access, Access, String)> {
         let source = self.source.access().await?;
         let target = self.target.access_with(source.users.is_some()).await?;
-        let me = self.target.user().await?;
-        trust.confirm().await?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Ok((source, target, self.target.user().await?))
+    }
+
+    async fn round(&self, mirror: &Mirror<'_>) -> Result<()> {
+        let (source, target, me) = self.read().await?;
+        // This comes after the reading, so that it covers what was read.
+        if !mirror.follows().await? {
+            return Err(Error::permanent("no topic follows the source"));
+        }
         let Plan { steps, remarks } = plan::plan(&Sides {
             source: &source,
             target: &target,
             copied: &self.copied.borrow(),
-            prunes: self.prunes,
+            removal: self.removal,
             me: &me,
-            now_ms: i64::try_from(now.as_millis()).unwrap_or(i64::MAX),
+            now_ms: now_ms(),
         });
         let left_out = source.left_out.iter();
         let left_out = left_out.map(|what| format!("not copied: {what}"));

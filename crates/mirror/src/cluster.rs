@@ -6,16 +6,22 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use highwater_proto::batch::BatchHeader;
+use highwater_proto::loss::Losses;
 use highwater_proto::{TopicId, TopicPartition};
 
-use crate::repack::find_record_in;
-use crate::{Access, Error, ErrorKind, Producer, Result};
+use crate::{Access, Commit, Producer, Result};
 
 /// A cluster to copy from or to. Callers repeat what fails with a
 /// [transient](crate::ErrorKind::Transient) error.
 #[async_trait(?Send)]
 pub trait Cluster {
+    /// Its cluster id, as Highwater prints one if it has that form.
+    async fn id(&self) -> Result<String>;
+
+    /// Whether it is Highwater over its own protocol. Only such a target keeps offsets, skips them
+    /// and refuses other writers.
+    fn is_native(&self) -> bool;
+
     /// The names of all topics.
     async fn topic_names(&self) -> Result<Vec<String>>;
 
@@ -40,6 +46,17 @@ pub trait Cluster {
     /// The `end` of its [`bounds`](Self::bounds), for clusters that tell it with fewer requests.
     async fn end(&self, partition: &Partition) -> Result<u64> {
         Ok(self.bounds(partition).await?.end)
+    }
+
+    /// The offsets that a partition has skipped after losses, if the cluster tells them.
+    async fn losses(&self, _partition: &Partition) -> Result<Losses> {
+        Ok(Losses::default())
+    }
+
+    /// Has a partition that ends at the first of `offsets` continue after them. Returns false if
+    /// the cluster cannot do that. If the partition ends elsewhere, the error is transient.
+    async fn skip(&self, _partition: &Partition, _offsets: Range<u64>) -> Result<bool> {
+        Ok(false)
     }
 
     /// Reads about `max_bytes` from `offset` on, at least one batch if there is any. Does not wait.
@@ -68,98 +85,13 @@ pub trait Cluster {
     async fn access(&self) -> Result<Access>;
 }
 
-impl dyn Cluster + '_ {
-    /// Whether anything was appended at `offset`. It takes one request.
-    pub(crate) async fn has(&self, partition: &Partition, offset: u64) -> Result<bool> {
-        match self.fetch(partition, offset, 1).await {
-            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(true),
-            fetched => Ok(fetched?.stable_end > offset),
-        }
-    }
-
-    /// The batch that holds `offset`, or else the next one. `None` if it was deleted or aborted.
-    pub(crate) async fn batch_at(
-        &self,
-        partition: &Partition,
-        offset: u64,
-    ) -> Result<Option<Bytes>> {
-        match self.fetch_some(partition, offset, 1).await {
-            Err(error) if error.kind == ErrorKind::OffsetOutOfRange => Ok(None),
-            fetched => Ok(fetched?.batches.into_iter().next()),
-        }
-    }
-
-    /// The header of the first batch with committed records that reaches `offset` or follows it.
-    pub(crate) async fn header_from(
-        &self,
-        partition: &Partition,
-        offset: u64,
-    ) -> Result<Option<BatchHeader>> {
-        let found = self.batch_from(partition, offset).await?;
-        Ok(found.map(|(header, _)| header))
-    }
-
-    /// The same with the batch.
-    async fn batch_from(
-        &self,
-        partition: &Partition,
-        mut offset: u64,
-    ) -> Result<Option<(BatchHeader, Bytes)>> {
-        loop {
-            let fetched = self.fetch_some(partition, offset, 1).await?;
-            for batch in &fetched.batches {
-                let header = BatchHeader::parse(batch)?;
-                if !header.control && header.record_count > 0 && header.next_offset().0 > offset {
-                    return Ok(Some((header, batch.clone())));
-                }
-            }
-            if fetched.next_offset >= fetched.stable_end {
-                return Ok(None);
-            }
-            offset = fetched.next_offset;
-        }
-    }
-
-    /// The offsets from the first record at or after `offset` to the partition's end. Empty if only
-    /// markers, aborted records and gaps follow.
-    pub(crate) async fn rest(&self, partition: &Partition, offset: u64) -> Result<Range<u64>> {
-        let bounds = self.bounds(partition).await?;
-        let mut from = offset.max(bounds.start).min(bounds.stable_end);
-        let mut first = bounds.stable_end;
-        while let Some((header, batch)) =
-            (self.batch_from(partition, from).await).map_err(Error::or_look_again)?
-        {
-            if let Some(record) = find_record_in(batch, from..u64::MAX)? {
-                first = record.offset.0;
-                break;
-            }
-            // A batch keeps its offsets when compaction takes its last records.
-            from = header.next_offset().0;
-        }
-        Ok(first..bounds.end.max(first))
-    }
-
-    /// Fetches, and treats an empty answer before the end as transient.
-    pub(crate) async fn fetch_some(
-        &self,
-        partition: &Partition,
-        offset: u64,
-        max_bytes: u32,
-    ) -> Result<Fetched> {
-        let fetched = self.fetch(partition, offset, max_bytes).await?;
-        if fetched.is_withheld(offset) {
-            let problem = format!("{partition} returns nothing at offset {offset}");
-            return Err(Error::transient(problem));
-        }
-        Ok(fetched)
-    }
-}
-
 /// An existing topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// Its name.
     pub name: Arc<str>,
+    /// The [id](Cluster::id) of its cluster.
+    pub cluster: String,
     /// Its id; nil before Kafka 2.8.
     pub id: TopicId,
     /// Its number of partitions.
@@ -167,6 +99,16 @@ pub struct Topic {
 }
 
 impl Topic {
+    /// Stands for a topic that does not exist yet. It has no partitions.
+    pub(crate) fn missing(name: &str, cluster: &str) -> Self {
+        Self {
+            name: name.into(),
+            cluster: cluster.to_owned(),
+            id: TopicId::default(),
+            partitions: 0,
+        }
+    }
+
     /// One of its partitions.
     pub fn partition(&self, index: u32) -> Partition {
         Partition {
@@ -256,15 +198,6 @@ impl Fetched {
     pub(crate) fn is_withheld(&self, offset: u64) -> bool {
         self.next_offset <= offset && offset < self.stable_end
     }
-}
-
-/// A committed offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Commit {
-    /// The next offset that the group reads.
-    pub offset: u64,
-    /// The text that the consumer stored with it.
-    pub metadata: String,
 }
 
 /// The committed offsets of one group.

@@ -1,12 +1,12 @@
 //! The configs of a copy, and what they make it lose.
 
 use std::collections::BTreeMap;
-use std::time::SystemTime;
 
 use highwater_proto::CollectTree as _;
 
-use crate::checkpoint_log::CheckpointLog;
 use crate::context::Context;
+use crate::fence::{OWNER, Owner};
+use crate::log::Log;
 use crate::topic::{Route, has_records};
 use crate::{Cluster, Config, Error, ErrorKind, NewTopic, Result, Topic};
 
@@ -56,6 +56,14 @@ pub(crate) async fn target_configs(
     let mut originals = context.source.configs(&source.name).await?;
     lift_unused_limits(&mut originals, context.options.configs.get(CLEANUP_POLICY));
     let mut configs = BTreeMap::from([(TIMESTAMP_TYPE.to_owned(), CREATE_TIME.to_owned())]);
+    let mut owner = None;
+    if context.target.is_native() {
+        // Under another name, a topic is no part of its app.
+        let original = originals.remove(OWNER).filter(|_| *source.name == *copy);
+        let chosen = context.options.configs.get(OWNER).cloned();
+        let app = chosen.or(original.map(|config| config.value));
+        owner = Some((OWNER.to_owned(), Owner(&app.unwrap_or_default()).fenced()));
+    }
     let mut left_out = Vec::new();
     for (name, Config { value, is_override }) in originals {
         let is_essential = ESSENTIAL_CONFIGS.contains(&name.as_str());
@@ -84,6 +92,7 @@ pub(crate) async fn target_configs(
         context.note(format!("topic \"{topic}\": configs not copied: {list}"));
     }
     configs.extend(context.options.configs.clone());
+    configs.extend(owner);
     if context.options.dry_run {
         note_size_limit(context, &source.name, |name| configs.get(name));
     }
@@ -155,6 +164,10 @@ pub(crate) async fn apply_chosen(
         .iter()
         .map(|(k, v)| (&**k, &**v))
         .collect_tree();
+    // The fence has it.
+    if cluster.is_native() {
+        chosen.remove(OWNER);
+    }
     if is_empty && let policy @ Some(_) = options.configs.get(CLEANUP_POLICY) {
         for name in unused_limits(&context.source.configs(&source.name).await?, policy) {
             chosen.entry(name).or_insert(NO_LIMIT);
@@ -215,33 +228,21 @@ fn keeps_more(name: &str, old: &str, new: &str) -> bool {
     name.starts_with("retention.") && old.is_some() && new > old
 }
 
-/// Tells the user if the way back begins so late that the source may have dropped tombstones.
-pub(crate) async fn note_missed_tombstones(context: &Context<'_>, route: &Route) -> Result<()> {
-    let (cluster, topic) = (context.source, &route.source.name);
-    let Some(origins) = route.origins.as_ref().filter(|_| route.round.is_new) else {
-        return Ok(());
+/// How long a topic of the source keeps tombstones. `None` if it is not compacted.
+pub(crate) async fn tombstone_retention_ms(
+    context: &Context<'_>,
+    topic: &str,
+) -> Result<Option<u64>> {
+    let configs = match context.source.configs(topic).await {
+        // A user who may not read them can still continue a copy.
+        Err(error) if error.kind != ErrorKind::Transient => {
+            context.target.configs(&context.target_name(topic)).await?
+        }
+        configs => configs?,
     };
-    let configs = cluster.configs(topic).await?;
-    if !compacts(&configs) {
-        return Ok(());
-    }
-    let kept = configs.get(TOMBSTONE_RETENTION);
-    let kept_ms = kept.and_then(|it| it.value.parse::<u128>().ok());
-    let partition = &origins.partition(0);
-    let end = CheckpointLog { cluster, partition }.offsets().await?.end;
-    let last = cluster
-        .header_from(partition, end.saturating_sub(1))
-        .await?;
-    let finished_ms = last.and_then(|it| u128::try_from(it.max_timestamp_ms).ok());
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    if (finished_ms.zip(kept_ms)).is_some_and(|(at, kept)| at + kept <= now.as_millis()) {
-        context.note(format!(
-            "topic \"{topic}\": the copy into the source ended more than {TOMBSTONE_RETENTION} \
-             ago, so keys that were deleted there may stay in the target. To rule that out, \
-             copy all of it under another name, with --prefix"
-        ));
-    }
-    Ok(())
+    let retention = configs.get(TOMBSTONE_RETENTION);
+    let retention_ms = retention.and_then(|config| config.value.parse().ok());
+    Ok(compacts(&configs).then(|| retention_ms.unwrap_or(0)))
 }
 
 /// The configs of a source topic that its existing copy follows, by name.
@@ -252,7 +253,7 @@ pub(crate) async fn followed_configs(
     let mut configs = context.source.configs(source).await?;
     lift_unused_limits(&mut configs, context.options.configs.get(CLEANUP_POLICY));
     if ignores_limits(&configs) {
-        let copy = format!("{}{source}", context.options.prefix);
+        let copy = context.target_name(source);
         let copies = context.target.configs(&copy).await?;
         lift_unused_limits(&mut configs, copies.get(CLEANUP_POLICY).map(|it| &it.value));
     }
@@ -300,7 +301,7 @@ pub(crate) async fn copy_changes(
     topic: &str,
     known: &mut BTreeMap<String, String>,
 ) -> Result<()> {
-    let copy = format!("{}{topic}", context.options.prefix);
+    let copy = context.target_name(topic);
     let now = followed_configs(context, topic).await?;
     let names = ESSENTIAL_CONFIGS.iter().chain(OPTIONAL_CONFIGS).copied();
     // A policy that begins to delete must not wake a limit which the source raised before this run.
@@ -345,11 +346,18 @@ pub(crate) async fn batch_limit(cluster: &dyn Cluster, topic: &str) -> Result<us
     Ok(limit.unwrap_or(LARGEST_MESSAGE_BYTES))
 }
 
-pub(crate) async fn is_compacted(cluster: &dyn Cluster, topic: &str) -> Result<bool> {
-    Ok(compacts(&cluster.configs(topic).await?))
+/// Whether compaction may explain a gap. A user who may not read configs can still continue a copy.
+pub(crate) async fn may_compact(log: &Log<'_>) -> Result<bool> {
+    if !log.exists {
+        return Ok(false);
+    }
+    match log.cluster.configs(&log.partition.topic).await {
+        Err(error) if error.kind != ErrorKind::Transient => Ok(true),
+        configs => Ok(compacts(&configs?)),
+    }
 }
 
 fn compacts(configs: &BTreeMap<String, Config>) -> bool {
     let policy = configs.get(CLEANUP_POLICY);
-    policy.is_some_and(|policy| policy.value.contains("compact"))
+    policy.is_some_and(|policy| highwater_proto::compacts(&policy.value))
 }

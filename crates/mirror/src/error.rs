@@ -32,6 +32,10 @@ pub enum ErrorKind {
     GroupActive,
     /// The copy was [finished](crate::Finish), so the target has its own producers.
     Finished,
+    /// The source is not the cluster that the target is a copy of.
+    OtherCluster,
+    /// The two sides hold other records than the checkpoints say.
+    Diverged,
     /// Anything else that trying again does not fix.
     Permanent,
 }
@@ -52,14 +56,6 @@ impl Error {
 
     pub(crate) fn permanent(message: impl Into<String>) -> Self {
         Self::new(ErrorKind::Permanent, message)
-    }
-
-    /// Retention or another run may trim a log between the look at its bounds and a read.
-    pub(crate) fn or_look_again(self) -> Self {
-        match self.kind {
-            ErrorKind::OffsetOutOfRange => Self::transient(self.message),
-            _ => self,
-        }
     }
 
     pub(crate) fn remedy(mut self, remedy: impl Into<String>) -> Self {

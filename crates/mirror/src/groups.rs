@@ -1,6 +1,7 @@
 //! Copies the committed offsets of consumer groups.
-
-mod looks;
+//!
+//! While a link follows, the source's offset wins, also if the group has read further in the
+//! target.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,293 +11,304 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use highwater_proto::{CollectTree as _, TopicPartition};
-use highwater_streams_plan::progress::Metadata;
 
-use self::looks::Looks;
 use crate::context::Context;
-use crate::offset_map::Anchor;
-use crate::partition::PartitionCopy;
-use crate::{Commit, Commits, ErrorKind, Groups, Result};
+use crate::partition::{GroupOffset, PartitionCopy};
+use crate::{Commit, Commits, Error, ErrorKind, Groups, Result};
 
-/// When following, a group that fails for this long is left to the next round, so that it does not
-/// hold up the others.
+/// When following, what fails for this long is left to the next round, so that it does not hold up
+/// the other groups.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(15);
+/// A group that nobody has. A user who may describe it has that right for all groups.
+const UNUSED_GROUP: &str = "_mirror-any-group";
 
 /// The partitions being copied, by their names in the source.
 pub(crate) type Partitions<'a> = BTreeMap<TopicPartition, Rc<PartitionCopy<'a>>>;
 
-/// What a group is to have in the target, by source partition. `None` where that is unknown.
-type Wanted = BTreeMap<TopicPartition, Option<Commit>>;
-
-/// What the user is told of a group.
-type Remarks = BTreeSet<&'static str>;
-
 #[derive(Default)]
 pub(crate) struct GroupCopies {
-    groups: RefCell<BTreeMap<String, Group>>,
+    /// The source topics in which each group's offsets were copied.
+    copied: RefCell<BTreeMap<String, BTreeSet<Arc<str>>>>,
+    /// What was reported in the last round, so that it is not repeated in each.
+    reported: RefCell<BTreeSet<String>>,
 }
 
-#[derive(Clone, Default)]
+/// The commits of a group on both sides.
 struct Group {
-    /// Final translations, by source partition. They save a search while the group is idle, until
-    /// the partition has had another number of resumptions.
-    translated: BTreeMap<TopicPartition, (Anchor, u64)>,
-    /// Offsets in the target that are known to be copies, by source partition.
-    copied: BTreeMap<TopicPartition, Copied>,
-    /// What was last reported about the group, so that it is not repeated in each round.
-    reported: Vec<String>,
+    id: String,
+    /// In the partitions that are copied.
+    source: Commits,
+    target: Commits,
 }
 
-#[derive(Clone)]
-struct Copied {
-    /// The translation of the source's offset.
-    wanted: u64,
-    /// What is committed for it, which may be [raised](raise).
-    offset: u64,
+/// One copy of all groups.
+struct Round<'r, 'a> {
+    context: &'r Context<'a>,
+    partitions: &'r Partitions<'a>,
+    reported_before: BTreeSet<String>,
+    reported: &'r RefCell<BTreeSet<String>>,
 }
 
 impl GroupCopies {
     /// The groups whose offsets were copied, by source topic.
     pub(crate) fn by_topic(&self) -> BTreeMap<Arc<str>, BTreeSet<String>> {
-        let mut topics = BTreeMap::<_, BTreeSet<_>>::new();
-        for (id, group) in self.groups.borrow().iter() {
-            for partition in group.copied.keys() {
-                let groups = topics.entry(Arc::clone(&partition.topic)).or_default();
-                groups.insert(id.clone());
+        let mut groups = BTreeMap::<_, BTreeSet<_>>::new();
+        for (id, topics) in self.copied.borrow().iter() {
+            for topic in topics {
+                let ids = groups.entry(Arc::clone(topic)).or_default();
+                ids.insert(id.clone());
             }
         }
-        topics
+        groups
     }
 
     /// Copies the offsets of all chosen groups once.
     pub(crate) async fn sync(&self, context: &Context<'_>, partitions: &Partitions<'_>) {
-        let list = async || match &context.options.groups {
-            Groups::All => context.source.groups().await,
-            Groups::Named(ids) => Ok(ids.clone()),
+        let round = Round {
+            context,
+            partitions,
+            reported_before: self.reported.take(),
+            reported: &self.reported,
         };
-        let ids = match context.retry.run(list).await {
-            Ok(ids) => ids.collect_tree::<BTreeSet<_>>(),
-            Err(error) => return context.fail("the consumer groups".into(), error),
+        let Some(ids) = round.list().await else {
+            return;
         };
-        self.groups.borrow_mut().retain(|id, _| ids.contains(id));
-        // All commits are read first, so that one look at a partition serves all of its groups.
-        let reads = ids.into_iter().map(async |id| {
-            let mut group = self.groups.borrow().get(&id).cloned().unwrap_or_default();
-            let read = async || group.wanted(&id, context, partitions).await;
-            let wanted = context.retry.run_within(Some(Duration::ZERO), read).await;
-            (id, group, wanted.ok())
-        });
-        let groups = join_all(reads).await;
-        let (mut moved, mut behind) = (BTreeSet::new(), BTreeSet::new());
-        for (_, group, wanted) in &groups {
-            for (name, commit) in wanted.iter().flatten() {
-                let copied = group.copied.get(name).map(|it| it.wanted);
-                if commit.as_ref().map(|it| it.offset) != copied {
-                    moved.insert(name.clone());
-                }
-                if commit
-                    .as_ref()
-                    .is_some_and(|it| partitions[name].ends_after(it.offset))
-                {
-                    behind.insert(name.clone());
-                }
+        self.copied.borrow_mut().retain(|id, _| ids.contains(id));
+        let groups = join_all(ids.iter().map(|id| round.read(id))).await;
+        let groups: Vec<Group> = groups.into_iter().flatten().collect();
+        let placed = round.place(&groups, &ids).await;
+        let commits = groups.iter().map(async |group| {
+            if let Some(topics) = round.commit(group, &placed).await {
+                self.copied.borrow_mut().insert(group.id.clone(), topics);
             }
-        }
-        let looks = Looks::at(context, partitions, moved, behind).await;
-        let syncs = groups.into_iter().map(async |(id, mut group, mut known)| {
-            let sync = async || {
-                if let Some(wanted) = known.take() {
-                    return group.set(&id, wanted, context, partitions, &looks).await;
-                }
-                // After a failure, either side may have changed.
-                let wanted = group.wanted(&id, context, partitions).await?;
-                let looks = Looks::default();
-                group.set(&id, wanted, context, partitions, &looks).await
-            };
-            let outcome = match context.options.follow {
-                false => context.retry.run(sync).await,
-                true => match context.retry.run_within(Some(ROUND_TIMEOUT), sync).await {
-                    Err(error) if error.kind == ErrorKind::Transient => return,
-                    outcome => outcome,
-                },
-            };
-            group.report(&id, context, outcome);
-            self.groups.borrow_mut().insert(id, group);
         });
-        join_all(syncs).await;
+        join_all(commits).await;
     }
+}
+
+/// What the groups are to have in the target, by source partition and group.
+type Placements<'a> = BTreeMap<&'a TopicPartition, BTreeMap<String, Placed>>;
+
+impl<'r> Round<'r, '_> {
+    /// Retries `attempt`, and reports its failure as that of the `subject`.
+    async fn run<T>(&self, subject: &str, attempt: impl AsyncFnMut() -> Result<T>) -> Option<T> {
+        let Context { retry, options, .. } = self.context;
+        let outcome = if options.follow {
+            retry.run_within(Some(ROUND_TIMEOUT), attempt).await
+        } else {
+            retry.run(attempt).await
+        };
+        match outcome {
+            Ok(value) => return Some(value),
+            Err(error) if error.kind == ErrorKind::Transient && options.follow => {}
+            // The copy of the records reports that.
+            Err(error) if error.kind == ErrorKind::Finished => {}
+            Err(error) => self.fail(subject, error),
+        }
+        None
+    }
+
+    fn is_new(&self, text: String) -> bool {
+        !self.reported_before.contains(&text) & self.reported.borrow_mut().insert(text)
+    }
+
+    fn fail(&self, subject: &str, error: Error) {
+        if self.is_new(format!("{subject}: {error}")) {
+            self.context.fail(subject.to_owned(), error);
+        }
+    }
+
+    fn note(&self, group: &str, remark: &str) {
+        let note = format!("group \"{group}\" {remark}");
+        if self.is_new(note.clone()) {
+            self.context.note(note);
+        }
+    }
+
+    async fn list(&self) -> Option<BTreeSet<String>> {
+        const SUBJECT: &str = "the consumer groups";
+        if let Groups::Named(ids) = &self.context.options.groups {
+            return Some(ids.iter().cloned().collect_tree());
+        }
+        let source = self.context.source;
+        let ids = self.run(SUBJECT, async || source.groups().await).await?;
+        // A broker lists only the groups that the user may describe, and does not say so.
+        if let Err(error) = source.commits(UNUSED_GROUP).await
+            && error.kind == ErrorKind::Permanent
+        {
+            let problem = format!("the source may hide groups from this user: {error}");
+            let remedy = "give the user permission to describe all groups in the source, or name \
+                          the groups with -g, or copy none with --no-groups";
+            self.fail(SUBJECT, Error::permanent(problem).remedy(remedy));
+        }
+        Some(ids.collect_tree())
+    }
+
+    /// `None` if the group has no offsets in these topics, or they cannot be read.
+    async fn read(&self, id: &str) -> Option<Group> {
+        let read = async || {
+            let mut source = self.context.source.commits(id).await?;
+            source.retain(|name, _| self.partitions.contains_key(name));
+            let mut target = Commits::new();
+            if !source.is_empty() {
+                target = self.context.target.commits(id).await?;
+            }
+            let id = id.to_owned();
+            Ok(Group { id, source, target })
+        };
+        let group = self.run(&subject_of(id), read).await?;
+        if !group.source.is_empty() {
+            return Some(group);
+        }
+        if matches!(self.context.options.groups, Groups::Named(_)) {
+            self.note(id, "has no offsets in these topics");
+        }
+        None
+    }
+
+    /// Translates the commits of the `groups`, in each partition where that is possible.
+    async fn place(&self, groups: &[Group], listed: &BTreeSet<String>) -> Placements<'r> {
+        let lists_all = matches!(self.context.options.groups, Groups::All);
+        let exists = |group: &str| !lists_all || listed.contains(group);
+        let topics = &self.unchanged_topics().await;
+        let place = async |(name, copy): (&'r TopicPartition, &Rc<PartitionCopy<'_>>)| {
+            let offsets = groups.iter().filter_map(|group| group.offset_in(copy));
+            let offsets: Vec<_> = offsets.collect();
+            if offsets.is_empty() || !topics.contains(&name.topic) {
+                return None;
+            }
+            let place = async || match copy.place_groups(&offsets, &exists).await {
+                // The copy of the records has reported that.
+                Err(error) if error.kind == ErrorKind::Diverged && copy.has_failed.get() => {
+                    Ok(BTreeMap::new())
+                }
+                placed => placed,
+            };
+            let subject = format!("the group offsets in {}", copy.source());
+            Some((name, self.run(&subject, place).await?))
+        };
+        let placed = join_all(self.partitions.iter().map(place)).await;
+        placed.into_iter().flatten().collect_tree()
+    }
+
+    /// The source topics that are still the linked ones. Commits name a topic without its id, so
+    /// they may belong to its successor.
+    async fn unchanged_topics(&self) -> BTreeSet<Arc<str>> {
+        let firsts = self.partitions.values().filter(|it| it.source().index == 0);
+        let looks = firsts.map(async |copy| {
+            let name = &copy.source().topic;
+            let look = async || {
+                let topic = self.context.source.topic(name).await?;
+                // A broker that has just started may not know it yet.
+                topic.ok_or_else(|| Error::transient(format!("the source has no topic \"{name}\"")))
+            };
+            let subject = format!("the group offsets in topic \"{name}\"");
+            let topic = self.run(&subject, look).await?;
+            let link = &copy.route().link;
+            let is_same = topic.id == link.source_topic && topic.cluster == link.source_cluster;
+            is_same.then_some(topic.name)
+        });
+        join_all(looks).await.into_iter().flatten().collect_tree()
+    }
+
+    /// Commits what has changed in the target. Returns the topics in which the group is copied.
+    async fn commit(&self, group: &Group, placed: &Placements<'_>) -> Option<BTreeSet<Arc<str>>> {
+        let mut changes = Commits::new();
+        let mut topics = BTreeSet::new();
+        for (name, groups) in placed {
+            let Some(placed) = groups.get(&group.id) else {
+                continue;
+            };
+            let target = self.partitions[*name].target().name();
+            if group.target.get(&target) != Some(&placed.commit) {
+                changes.insert(target, placed.commit.clone());
+            }
+            if let Some(remark) = placed.remark {
+                self.note(&group.id, remark);
+            }
+            topics.insert(Arc::clone(&name.topic));
+        }
+        if changes.is_empty() || self.context.options.dry_run {
+            return Some(topics);
+        }
+        let commit = async || match self.context.target.commit(&group.id, &changes).await {
+            Err(error) if error.kind == ErrorKind::GroupActive => Ok(false),
+            committed => committed.map(|()| true),
+        };
+        if !self.run(&subject_of(&group.id), commit).await? {
+            let remark = "has members in the target, and gets the source's offsets when they leave";
+            self.note(&group.id, remark);
+            topics.clear();
+        }
+        Some(topics)
+    }
+}
+
+fn subject_of(group: &str) -> String {
+    format!("the offsets of group \"{group}\"")
 }
 
 impl Group {
-    /// Reads and translates its commits in the source.
-    async fn wanted(
-        &mut self,
-        id: &str,
-        context: &Context<'_>,
-        partitions: &Partitions<'_>,
-    ) -> Result<Wanted> {
-        let mut wanted = Wanted::new();
-        for (name, original) in context.source.commits(id).await? {
-            let Some(partition) = partitions.get(&name) else {
-                continue;
-            };
-            let original = unraised(original);
-            let offset = self.translate(partition, original.offset).await?;
-            let metadata = translate_metadata(partition, original.metadata).await?;
-            let both = offset.zip(metadata);
-            wanted.insert(
-                name,
-                both.map(|(offset, metadata)| Commit { offset, metadata }),
+    fn offset_in(&self, copy: &PartitionCopy<'_>) -> Option<GroupOffset<'_>> {
+        let name = copy.source().name();
+        let target = self.target.get(&copy.target().name());
+        let reads_topic = || self.source.keys().any(|other| other.topic == name.topic);
+        let source = match self.source.get(&name) {
+            Some(commit) => commit.clone(),
+            // In the source the group has read nothing of this partition yet.
+            None if target.is_some() && reads_topic() => Commit::default(),
+            None => return None,
+        };
+        Some(GroupOffset {
+            group: &self.id,
+            source,
+            target,
+        })
+    }
+}
+
+/// A commit as the target gets it.
+pub(crate) struct Placed {
+    pub(crate) commit: Commit,
+    /// What the user is told.
+    remark: Option<&'static str>,
+}
+
+impl Placed {
+    /// Moves a commit up to the `start` of its log, because most consumers jump from below it to
+    /// the end. One with metadata stays: that describes its offset.
+    pub(crate) fn new(mut commit: Commit, start: u64) -> Self {
+        let mut remark = None;
+        if commit.offset < start && commit.metadata.is_empty() {
+            commit.metadata = format!("{}{}", raised_to(start), commit.offset);
+            commit.offset = start;
+            remark = Some(
+                "is at offsets that the target has deleted, and continues at the oldest record \
+                 there",
+            );
+        } else if commit.offset < start {
+            remark = Some(
+                "is at offsets that the target has deleted. Start it with \
+                 auto.offset.reset=earliest, or it skips all records",
             );
         }
-        Ok(wanted)
-    }
-
-    /// Commits what has changed in the target.
-    async fn set(
-        &mut self,
-        id: &str,
-        wanted: Wanted,
-        context: &Context<'_>,
-        partitions: &Partitions<'_>,
-        looks: &Looks,
-    ) -> Result<Remarks> {
-        if wanted.is_empty() {
-            let is_named = matches!(context.options.groups, Groups::Named(_));
-            return Ok(Remarks::from_iter(
-                is_named.then_some("has no offsets in these topics"),
-            ));
-        }
-        let current = context.target.commits(id).await?;
-        let (mut changes, mut copied, mut remarks) =
-            (Commits::new(), BTreeMap::new(), Remarks::new());
-        for (name, wanted) in wanted {
-            let Some(mut commit) = wanted else {
-                continue;
-            };
-            let wanted = commit.offset;
-            let partition = &partitions[&name];
-            let current = current.get(&partition.target.name());
-            let start = match partition.ends_after(wanted) {
-                true => looks.start(context, partition).await?,
-                false => 0,
-            };
-            let expiry = raise(&mut commit, start);
-            let offset = commit.offset;
-            // Progress that consumers made in the target is never undone.
-            let last_copy = self.copied.get(&name).map(|it| it.offset);
-            if let Some(ahead) =
-                current.filter(|it| it.offset > offset && Some(it.offset) != last_copy)
-            {
-                remarks.insert("keeps the offsets that are further ahead in the target");
-                remarks.extend(expiry.filter(|_| ahead.offset < start));
-                continue;
-            }
-            if current != Some(&commit) {
-                if !looks.is_same(context, partition).await? {
-                    remarks.insert("is not moved in partitions that have changed under the copy");
-                    continue;
-                }
-                changes.insert(partition.target.name(), commit);
-            }
-            copied.insert(name, Copied { wanted, offset });
-            remarks.extend(expiry);
-        }
-        if !changes.is_empty() && !context.options.dry_run {
-            match context.target.commit(id, &changes).await {
-                Err(error) if error.kind == ErrorKind::GroupActive => {
-                    self.copied.clear();
-                    return Ok(["has members in the target and keeps its offsets there"].into());
-                }
-                committed => committed?,
-            }
-        }
-        self.copied = copied;
-        Ok(remarks)
-    }
-
-    async fn translate(&mut self, copy: &PartitionCopy<'_>, source: u64) -> Result<Option<u64>> {
-        let name = copy.source.name();
-        let resumptions = copy.resumptions.get();
-        if let Some((known, then)) = self.translated.get(&name)
-            && (known.source, *then) == (source, resumptions)
-        {
-            return Ok(Some(known.target));
-        }
-        let Some(translation) = copy.translate(source).await? else {
-            return Ok(None);
-        };
-        let target = translation.target;
-        if translation.is_final {
-            self.translated
-                .insert(name, (Anchor { source, target }, resumptions));
-        }
-        Ok(Some(target))
-    }
-
-    fn report(&mut self, id: &str, context: &Context<'_>, outcome: Result<Remarks>) {
-        let before = std::mem::take(&mut self.reported);
-        let mut is_new = |text: String| {
-            self.reported.push(text.clone());
-            !before.contains(&text)
-        };
-        match outcome {
-            Ok(remarks) => {
-                for remark in remarks.into_iter().filter(|it| is_new(it.to_string())) {
-                    context.note(format!("group \"{id}\" {remark}"));
-                }
-            }
-            Err(error) if is_new(error.to_string()) => {
-                context.fail(format!("the offsets of group \"{id}\""), error);
-            }
-            Err(_) => {}
-        }
+        Self { commit, remark }
     }
 }
 
-/// Moves a commit up to the `start` of its log, because most consumers jump from below it to the
-/// end. One with metadata stays: that describes its offset. Returns a remark for the user.
-fn raise(commit: &mut Commit, start: u64) -> Option<&'static str> {
-    if commit.offset >= start {
-        return None;
-    }
-    if !commit.metadata.is_empty() {
-        return Some(
-            "is at offsets that the target has deleted. Start it with auto.offset.reset=earliest, \
-             or it skips all records",
-        );
-    }
-    (commit.offset, commit.metadata) = (start, format!("{}{}", raised_to(start), commit.offset));
-    Some("is at offsets that the target has deleted, and continues at the oldest record there")
-}
-
-/// The metadata of a raised commit, which its true offset follows. So the way back skips nothing
-/// for a group that has not moved since.
+/// The metadata of a raised commit, which its true offset follows. So a failback skips nothing for
+/// a group that has not moved since.
 fn raised_to(offset: u64) -> String {
     format!("highwater: raised to {offset} from ")
 }
 
-fn unraised(commit: Commit) -> Commit {
+pub(crate) fn unraised(commit: Commit) -> Commit {
     let from = commit.metadata.strip_prefix(&raised_to(commit.offset));
-    from.and_then(|it| it.parse().ok())
-        .map_or(commit, |offset| Commit {
+    match from.and_then(|from| from.parse().ok()) {
+        Some(offset) => Commit {
             offset,
             metadata: String::new(),
-        })
-}
-
-/// A streams app that reads a partition once more commits the offset that it has reached beside the
-/// other. `None` unless the position of the `copy` is known.
-async fn translate_metadata(copy: &PartitionCopy<'_>, text: String) -> Result<Option<String>> {
-    let Some(mut metadata) = Metadata::parse(&text) else {
-        return Ok(Some(text));
-    };
-    let Some(place) = &mut metadata.fill else {
-        return Ok(Some(text));
-    };
-    let Some(translation) = copy.translate(place.offset).await? else {
-        return Ok(None);
-    };
-    place.offset = translation.target;
-    Ok(Some(metadata.to_string()))
+        },
+        None => commit,
+    }
 }

@@ -1,17 +1,22 @@
 //! A Highwater cluster, reached over gRPC.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use highwater_client::access::{RuleFilter, User};
 use highwater_client::{Admin, Client, ConfigChanges, RawClient, StartOffset};
+use highwater_proto::loss::{Losses, UNKNOWN_END_DISTANCE};
 use highwater_proto::{CollectTree as _, Offset, ProducerEpoch, ProducerId, Reason, v1};
 
 use crate::{
     Access, Bounds, Cluster, Commit, Commits, Config, Error, ErrorKind, Fetched, NewTopic,
     Partition, Producer, Result, Topic,
 };
+
+/// The most offsets that a broker skips in one request.
+const MAX_SKIPPED: u64 = 4 * UNKNOWN_END_DISTANCE;
 
 /// A Highwater cluster as source or target. It needs no Kafka listener.
 pub struct HighwaterCluster {
@@ -25,8 +30,8 @@ impl HighwaterCluster {
     pub fn new(client: &Client) -> Self {
         Self {
             client: client.clone(),
-            admin: client.admin(),
-            raw: RawClient::new(client),
+            admin: client.admin().override_owner(),
+            raw: RawClient::new(client).override_owner(),
         }
     }
 
@@ -62,7 +67,7 @@ impl HighwaterCluster {
 
     async fn users(&self) -> Result<BTreeMap<String, User>> {
         let users = self.admin.users_with_keys().await.map_err(|error| {
-            let remedy = "users are copied by an administrator of both clusters; rules and quotas \
+            let remedy = "users are copied by an administrator of both clusters; ACLs and quotas \
                           alone are copied from kafka://HOST:PORT";
             match error.reason() {
                 Reason::ClusterAuthorizationFailed => Error::from(error).remedy(remedy),
@@ -85,6 +90,16 @@ impl HighwaterCluster {
 
 #[async_trait(?Send)]
 impl Cluster for HighwaterCluster {
+    async fn id(&self) -> Result<String> {
+        // Without a name, the response would describe all topics.
+        let topology = self.admin.topology(&["_mirror".into()]).await?;
+        Ok(topology.cluster_id)
+    }
+
+    fn is_native(&self) -> bool {
+        true
+    }
+
     async fn topic_names(&self) -> Result<Vec<String>> {
         let topics = self.admin.topics().await?;
         Ok(topics.into_iter().map(|topic| topic.name).collect())
@@ -94,6 +109,7 @@ impl Cluster for HighwaterCluster {
         let mut topology = self.admin.linearizable_topology(&[name.into()]).await?;
         Ok(topology.topics.pop().map(|found| Topic {
             name: name.into(),
+            cluster: topology.cluster_id,
             id: found.id,
             partitions: u32::try_from(found.partitions.len()).unwrap_or(u32::MAX),
         }))
@@ -155,6 +171,30 @@ impl Cluster for HighwaterCluster {
     async fn end(&self, partition: &Partition) -> Result<u64> {
         let Partition { topic, index, .. } = partition;
         Ok(self.admin.high_watermark(topic, *index).await?.0)
+    }
+
+    async fn losses(&self, partition: &Partition) -> Result<Losses> {
+        Ok(self.admin.losses(&partition.topic, partition.index).await?)
+    }
+
+    async fn skip(&self, partition: &Partition, mut offsets: Range<u64>) -> Result<bool> {
+        let Partition { topic, index, .. } = partition;
+        while !offsets.is_empty() {
+            let end = offsets.end.min(offsets.start.saturating_add(MAX_SKIPPED));
+            match self
+                .admin
+                .skip_offsets(topic, *index, offsets.start..end)
+                .await
+            {
+                Ok(()) => offsets.start = end,
+                Err(error) if error.reason() == Reason::Unsupported => return Ok(false),
+                Err(error) if error.reason() == Reason::OffsetOutOfRange => {
+                    return Err(Error::transient(format!("Highwater: {error}")));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(true)
     }
 
     async fn fetch(&self, partition: &Partition, offset: u64, max_bytes: u32) -> Result<Fetched> {

@@ -17,11 +17,16 @@
 //!   its target offset. So the broker stores a batch at the intended offset or not at all, even if
 //!   it comes from a run that was killed, or from a second one.
 //!
-//! The same checkpoints translate the offsets of consumer groups. With [`Options::keep_offsets`]
-//! the batches have the gaps of the source, and a checkpoint maps each offset to itself.
+//! The same checkpoints translate the offsets of consumer groups. Into Highwater the batches have
+//! the gaps of the source by default, and a checkpoint maps each offset to itself.
 //!
-//! [`Finish`] ends a copy. A mirror in the opposite direction then copies only what the target got
-//! from its own producers. [`AccessCopy`] copies access rules, quotas and users.
+//! # The link
+//!
+//! Each checkpoint also has the topic's *link*: both clusters, an epoch, and whether the target
+//! follows or is promoted. A Highwater target refuses other writers while it follows. [`Finish`]
+//! promotes it. A mirror in the opposite direction then begins the next epoch, and copies only what
+//! the target got from its own producers. [`AccessCopy`] copies access rules, quotas and users over
+//! links that follow.
 //!
 //! Left out: producer ids, and the boundaries of transactions.
 
@@ -29,17 +34,20 @@ mod access;
 mod checkpoint;
 mod checkpoint_log;
 mod cluster;
-mod common_record;
 mod configs;
 mod context;
+mod divergence;
 mod error;
+mod fence;
 mod finish;
 mod groups;
 mod highwater;
 mod kafka_client;
-mod likeness;
+mod link;
+mod log;
 mod mirror;
 mod offset_map;
+mod opening;
 mod options;
 mod partition;
 mod repack;
@@ -47,17 +55,16 @@ mod retry;
 mod skipped;
 mod status;
 mod topic;
-mod way_back;
 
-pub use access::{Access, AccessCopy, SUBJECT as ACCESS_SUBJECT};
-pub use checkpoint::Producer;
-pub use cluster::{Bounds, Cluster, Commit, Commits, Config, Fetched, NewTopic, Partition, Topic};
+pub use access::{Access, AccessCopy, Removal, SUBJECT as ACCESS_SUBJECT};
+pub use checkpoint::{Commit, Producer};
+pub use cluster::{Bounds, Cluster, Commits, Config, Fetched, NewTopic, Partition, Topic};
 pub use error::{Error, ErrorKind, Result};
 pub use finish::{Ending, Finish};
 pub use highwater::HighwaterCluster;
 pub use kafka_client::{KafkaCluster, KafkaConfig, KafkaTls, Mechanism, Sasl};
-pub use mirror::{Mirror, Trust};
-pub use options::{Groups, Options};
+pub use mirror::Mirror;
+pub use options::{Groups, Offsets, Options};
 pub use status::{Event, TopicStatus};
 pub use topic::is_internal_topic;
 

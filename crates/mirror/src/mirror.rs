@@ -1,30 +1,28 @@
 //! Runs the copies of topics, partitions and groups side by side.
 
-mod trust;
-
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use futures::future::LocalBoxFuture;
+use futures::future::{LocalBoxFuture, join_all};
 use futures::lock::Mutex;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt};
 use highwater_proto::{CollectTree as _, SortIndirect as _};
 use tokio::time::{sleep, timeout};
 
-pub use self::trust::Trust;
-use self::trust::Verdict;
+use crate::checkpoint::Link;
 use crate::context::Context;
 use crate::groups::{GroupCopies, Partitions};
+use crate::link::{Step, finished, read_link};
 use crate::partition::PartitionCopy;
 use crate::retry::Retry;
 use crate::topic::{self, Route};
-use crate::way_back::finished;
 use crate::{Cluster, Error, ErrorKind, Event, Options, Result, Topic, TopicStatus, configs};
 
-const PARALLEL_LOOKS: usize = 16;
+/// How long a topic that cannot be read holds up the start of the others.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a cluster gets to refuse a login.
 const LOGIN_PATIENCE: Duration = Duration::from_secs(5);
 /// A topic counts as deleted when its cluster has denied it for so many intervals. A broker that
@@ -37,14 +35,19 @@ type KnownConfigs = Mutex<Option<BTreeMap<String, String>>>;
 /// One run of a copy between two clusters. It runs on the caller's task; only the encoding of
 /// records goes to other threads.
 pub struct Mirror<'a> {
-    context: Rc<Context<'a>>,
+    pub(crate) context: Rc<Context<'a>>,
     partitions: RefCell<Partitions<'a>>,
     groups: GroupCopies,
     /// When following: the last status of each topic that has not begun or has failed as a whole.
     stalled: RefCell<BTreeMap<String, (TopicStatus, Instant)>>,
     /// Whether a topic that was followed has been finished.
     has_finished: Cell<bool>,
-    verdict: RefCell<Verdict>,
+    /// What the selected topics had before this run changed anything.
+    survey: OnceCell<Vec<Result<Route>>>,
+    /// Whether topics without a link are refused, because all others are promoted.
+    refuses_new: Cell<bool>,
+    /// A route that this run has established, by which it knows that the target follows.
+    first_route: RefCell<Option<Rc<Route>>>,
     started_at: Instant,
 }
 
@@ -61,7 +64,7 @@ impl<'a> Mirror<'a> {
             context: Rc::new(Context {
                 source,
                 target,
-                keeps_offsets: options.keep_offsets.into(),
+                source_cluster: OnceCell::new(),
                 answered_at: started_at.into(),
                 returned_at: started_at.into(),
                 retry: Retry::new(&options, report),
@@ -72,9 +75,72 @@ impl<'a> Mirror<'a> {
             groups: GroupCopies::default(),
             stalled: RefCell::default(),
             has_finished: Cell::new(false),
-            verdict: RefCell::default(),
+            survey: OnceCell::new(),
+            refuses_new: Cell::new(false),
+            first_route: RefCell::default(),
             started_at,
         }
+    }
+
+    /// The topics for which the whole run must not begin, each with the reason: those of another
+    /// cluster, and with [`Options::resume`] all that are refused. It changes nothing.
+    pub async fn refusals(&self, topics: &[String]) -> Vec<(String, Error)> {
+        let mut refusals = Vec::new();
+        for (name, route) in topics.iter().zip(self.survey(topics).await) {
+            if let Err(error) = route
+                && (self.context.options.resume || error.kind == ErrorKind::OtherCluster)
+            {
+                refusals.push((name.clone(), error.clone()));
+            }
+        }
+        refusals
+    }
+
+    /// What a run would do with each of the topics. They are read once.
+    pub(crate) async fn survey(&self, topics: &[String]) -> &[Result<Route>] {
+        if let Some(survey) = self.survey.get() {
+            return survey;
+        }
+        let context = &*self.context;
+        let look = async |name: &String| {
+            let look = async || {
+                let route = self.find_route(name).await?;
+                if route.step == Step::Resume {
+                    route.openings(context).await?;
+                }
+                Ok(route)
+            };
+            let limit = context.options.timeout.unwrap_or(SURVEY_TIMEOUT);
+            let limit = limit.min(SURVEY_TIMEOUT);
+            context.retry.run_within(Some(limit), look).await
+        };
+        let survey = join_all(topics.iter().map(look)).await;
+        self.survey.get_or_init(|| survey)
+    }
+
+    async fn find_route(&self, name: &str) -> Result<Route> {
+        let context = &*self.context;
+        let source = context.source.topic(name).await?;
+        let source = source.ok_or_else(|| Error::permanent("the source has no such topic"))?;
+        context.check_source(&source.cluster)?;
+        Route::find(context, &source).await
+    }
+
+    /// Checks that the source is still the same cluster, and that the target follows it. Returns
+    /// false if this run has not stored a link yet.
+    pub(crate) async fn follows(&self) -> Result<bool> {
+        let context = &*self.context;
+        context.check_source(&context.source.id().await?)?;
+        if self.has_finished.get() {
+            return Err(finished());
+        }
+        let Some(route) = self.first_route.borrow().clone() else {
+            return Ok(false);
+        };
+        if !context.options.dry_run {
+            context.check_follows(&route).await?;
+        }
+        Ok(true)
     }
 
     /// Copies the topics, then the offsets of their groups. With [`Options::follow`] it returns
@@ -96,10 +162,13 @@ impl<'a> Mirror<'a> {
 
     async fn copy(&self, topics: &[String], is_wanted: Option<&dyn Fn(&str) -> bool>) {
         let options = &self.context.options;
-        if self.look_at_earlier_runs(topics).await && is_wanted.is_some() {
-            self.doubt_if_all_finished(topics).await;
+        if is_wanted.is_some() {
+            // A supervisor may have restarted the command after a failover.
+            let survey = self.survey(topics).await;
+            let is_linked = survey.iter().flatten().any(|it| it.step != Step::Begin);
+            self.refuses_new.set(has_finished(survey) && !is_linked);
         }
-        let is_wanted = is_wanted.filter(|_| self.doubt().is_none());
+        let is_wanted = is_wanted.filter(|_| !self.refuses_new.get());
         let copies = async {
             let mut known: BTreeSet<_> = topics.iter().cloned().collect_tree();
             let copy = |name| self.copy_or_report(name);
@@ -136,44 +205,25 @@ impl<'a> Mirror<'a> {
     /// Returns when one of these topics is finished, or a cluster refuses this user, so that no new
     /// topic can come. None of them is being copied any more.
     async fn wait_for_end(&self, topics: &BTreeSet<String>) {
+        let context = &*self.context;
         while !self.has_finished.get() {
-            for cluster in [self.context.source, self.context.target] {
-                // The source may be gone for good, and a finish must still be seen.
-                if let Ok(Err(error)) = timeout(LOGIN_PATIENCE, cluster.topic_names()).await
-                    && error.kind == ErrorKind::Permanent
-                {
-                    return self.context.fail("new topics".into(), error);
+            let source = async { context.check_source(&context.source.id().await?) };
+            // The source may be gone for good, and a finish must still be seen.
+            let source = timeout(LOGIN_PATIENCE, source).await.unwrap_or(Ok(()));
+            let target = timeout(LOGIN_PATIENCE, context.target.id()).await;
+            for error in [source.err(), target.ok().and_then(Result::err)] {
+                if let Some(error) = error.filter(|error| error.kind != ErrorKind::Transient) {
+                    return context.fail("new topics".into(), error);
                 }
             }
-            sleep(self.context.options.interval).await;
+            sleep(context.options.interval).await;
             for name in topics {
-                let last = topic::last_checkpoint(&self.context, name).await;
-                if last.is_ok_and(|last| last.is_some_and(|last| last.is_final)) {
+                let link = read_link(context.target, &context.target_name(name)).await;
+                if link.is_ok_and(|link| link.is_some_and(|link| link.is_promoted())) {
                     self.has_finished.set(true);
                 }
             }
         }
-    }
-
-    /// If a topic has kept its offsets so far, so does what this run begins beside it. Returns
-    /// whether a copy was finished.
-    async fn look_at_earlier_runs(&self, topics: &[String]) -> bool {
-        let context = &*self.context;
-        // No retries: one topic must not hold up the others, and its copy reports what is wrong.
-        let looks = topics
-            .iter()
-            .map(|name| topic::last_checkpoint(context, name));
-        let mut looks = futures::stream::iter(looks).buffer_unordered(PARALLEL_LOOKS);
-        let mut is_any_final = false;
-        while let Some(look) = looks.next().await {
-            if let Ok(Some(last)) = look {
-                context
-                    .keeps_offsets
-                    .update(|any| any || last.keeps_offsets);
-                is_any_final |= last.is_final;
-            }
-        }
-        is_any_final
     }
 
     /// How far each topic is, by name. One that is still being prepared, or has failed as a whole,
@@ -241,7 +291,8 @@ impl<'a> Mirror<'a> {
             let is_new =
                 |name: &&String| !known.contains(*name) && is_wanted(name) && !is_copy(name);
             let names = Vec::from_iter(all.iter().filter(is_new).cloned());
-            if !names.is_empty() && self.confirm_source().await.is_ok() {
+            let is_same = async || context.check_source(&context.source.id().await?);
+            if !names.is_empty() && is_same().await.is_ok() {
                 context.note(format!("new in the source: {}", names.join(", ")));
                 return names;
             }
@@ -266,6 +317,13 @@ impl<'a> Mirror<'a> {
         if follows && !is_finished {
             self.keep_last_status(&name);
         }
+        let is_other = |route: &mut Rc<Route>| *route.source.name == *name && !is_finished;
+        let mut first_route = self.first_route.borrow_mut();
+        if first_route.take_if(is_other).is_some() {
+            let partitions = self.partitions.borrow();
+            let mut routes = partitions.values().map(|copy| copy.route());
+            *first_route = routes.find(|it| *it.source.name != *name).cloned();
+        }
         // The name may belong to another topic now, whose offsets must not be translated.
         self.partitions
             .borrow_mut()
@@ -276,21 +334,29 @@ impl<'a> Mirror<'a> {
         }
     }
 
+    /// Prepares the target, and stores the link.
+    async fn establish(&self, name: &str) -> Result<Rc<Route>> {
+        let route = self.find_route(name).await?;
+        if self.refuses_new.get() && route.step == Step::Begin {
+            let problem = "it is new, and the other copies are finished";
+            return Err(Error::new(ErrorKind::Finished, problem)
+                .remedy("if you want it in the target, name it alone, without --access"));
+        }
+        let route = Rc::new(route.establish(&self.context).await?);
+        if route.stored.as_ref() != Some(&route.link) && !self.context.options.dry_run {
+            let first = PartitionCopy::new(Rc::clone(&self.context), Rc::clone(&route), 0);
+            first.update_link().await?;
+        }
+        Ok(route)
+    }
+
     async fn copy_topic(&self, name: &str) -> Result<()> {
         let context = &*self.context;
-        let prepare = async || match context.source.topic(name).await? {
-            Some(source) => match self.doubt() {
-                Some(refusal) => topic::standing(context, &source).await.and(Err(refusal)),
-                None => topic::prepare(context, &source).await,
-            },
-            None => Err(Error::permanent("the source has no such topic")),
-        };
-        let mut route = context.retry.run(prepare).await?;
-        if route.round.is_new && !context.options.dry_run {
-            PartitionCopy::new(Rc::clone(&self.context), &route, 0)
-                .begin_round()
-                .await?;
-        }
+        let mut route = context
+            .retry
+            .run(async || self.establish(name).await)
+            .await?;
+        (self.first_route.borrow_mut()).get_or_insert_with(|| Rc::clone(&route));
         let look = async || {
             let mut followed = BTreeMap::new();
             // A dry run creates no target.
@@ -298,7 +364,6 @@ impl<'a> Mirror<'a> {
                 followed = configs::followed_configs(context, name).await?;
                 configs::note_differences(context, &route, &followed).await?;
             }
-            configs::note_missed_tombstones(context, &route).await?;
             Ok(followed)
         };
         // A user who may not read them can still continue a copy.
@@ -306,23 +371,17 @@ impl<'a> Mirror<'a> {
         let configs = &KnownConfigs::new(configs.filter(|_| context.options.follow));
         let mut copies = FuturesUnordered::new();
         let mut started = 0;
-        self.stalled.borrow_mut().remove(name);
         loop {
+            let retention = async || configs::tombstone_retention_ms(context, name).await;
+            let retention_ms = context.retry.run(retention).await?;
+            self.stalled.borrow_mut().remove(name);
             for index in started..route.source.partitions {
-                let copy = Rc::new(PartitionCopy::new(Rc::clone(&self.context), &route, index));
+                let copy = PartitionCopy::new(Rc::clone(&self.context), Rc::clone(&route), index);
+                copy.tombstone_retention_ms.set(retention_ms);
+                let copy = Rc::new(copy);
                 let mut partitions = self.partitions.borrow_mut();
-                partitions.insert(copy.source.name(), Rc::clone(&copy));
-                copies.push(async move {
-                    match self.copy_partition(&copy, configs).await {
-                        Err(error) if error.kind == ErrorKind::Finished => return Err(error),
-                        Err(error) => {
-                            copy.has_failed.set(context.options.follow);
-                            context.fail(copy.source.to_string(), error);
-                        }
-                        Ok(()) => {}
-                    }
-                    Ok(())
-                });
+                partitions.insert(copy.source().name(), Rc::clone(&copy));
+                copies.push(async move { self.run_partition(&copy, configs).await });
             }
             started = route.source.partitions;
             route = tokio::select! {
@@ -335,10 +394,24 @@ impl<'a> Mirror<'a> {
         }
     }
 
+    /// Reports the partition's error, unless that ends the whole topic.
+    async fn run_partition(&self, copy: &PartitionCopy<'_>, configs: &KnownConfigs) -> Result<()> {
+        match self.copy_partition(copy, configs).await {
+            Err(error) if error.kind != ErrorKind::Finished => {
+                let is_lag_unknown =
+                    self.context.options.follow || error.kind == ErrorKind::Diverged;
+                copy.has_failed.set(is_lag_unknown);
+                self.context.fail(copy.source().to_string(), error);
+                Ok(())
+            }
+            ended => ended,
+        }
+    }
+
     /// The limit for batches changes with the source's, whose records may come before that is seen.
     async fn copy_partition(&self, copy: &PartitionCopy<'_>, configs: &KnownConfigs) -> Result<()> {
         let update = async || {
-            self.copy_configs(&copy.source.topic, configs).await?;
+            self.copy_configs(&copy.source().topic, configs).await?;
             copy.update_limit().await
         };
         loop {
@@ -373,14 +446,19 @@ impl<'a> Mirror<'a> {
 
     /// Asks only the target, and without a permit: the source may be gone for good.
     async fn wait_for_finish(&self, route: &Route) {
-        let name = route.source.partition(0).name();
+        let head = route.head(&self.context);
+        let mut known_end = None;
         loop {
             sleep(self.context.options.interval).await;
-            let first = self.partitions.borrow().get(&name).cloned();
-            if let Some(first) = first
-                && first.was_finished().await.unwrap_or(false)
-            {
-                return;
+            if head.log.end().await.ok() == known_end {
+                continue;
+            }
+            if let Ok((last, end)) = head.last().await {
+                let is_over = |link: &Link| link.is_promoted() || link.epoch > route.link.epoch;
+                if last.is_some_and(|last| is_over(&last.link)) {
+                    return;
+                }
+                known_end = Some(end);
             }
         }
     }
@@ -391,7 +469,7 @@ impl<'a> Mirror<'a> {
         &self,
         route: &Route,
         configs: &KnownConfigs,
-    ) -> Result<Route> {
+    ) -> Result<Rc<Route>> {
         let context = &*self.context;
         if context.options.dry_run {
             return std::future::pending().await;
@@ -400,12 +478,21 @@ impl<'a> Mirror<'a> {
         let source = Watched::new(context.source, &route.source, "source");
         let target = Watched::new(context.target, &route.target, "target");
         let check = async || {
-            let source = source.look_again(patience).await?;
+            let source = match source.look_again(patience).await {
+                Ok(source) => source,
+                Err(error) => {
+                    context.check_source(&context.source.id().await?)?;
+                    return Err(error);
+                }
+            };
+            context.check_source(&source.cluster)?;
             target.look_again(patience).await?;
             if source.partitions <= route.source.partitions {
                 return Ok(None);
             }
-            topic::prepare(context, &source).await.map(Some)
+            // A run that has resumed a copy does not resist the next promotion.
+            context.check_follows(route).await?;
+            self.establish(&source.name).await.map(Some)
         };
         loop {
             sleep(context.options.interval).await;
@@ -414,6 +501,20 @@ impl<'a> Mirror<'a> {
             }
             if let Err(error) = self.copy_configs(&route.source.name, configs).await {
                 tracing::debug!(%error, "changes of configs are left to the next round");
+            }
+            self.update_tombstone_retention(route).await;
+        }
+    }
+
+    async fn update_tombstone_retention(&self, route: &Route) {
+        let retention = configs::tombstone_retention_ms(&self.context, &route.source.name);
+        let Ok(retention_ms) = retention.await else {
+            return;
+        };
+        let partitions = self.partitions.borrow();
+        for index in 0..route.source.partitions {
+            if let Some(copy) = partitions.get(&route.source.partition(index).name()) {
+                copy.tombstone_retention_ms.set(retention_ms);
             }
         }
     }
@@ -424,6 +525,12 @@ impl<'a> Mirror<'a> {
             self.groups.sync(&self.context, &partitions).await;
         }
     }
+}
+
+/// Whether the link of one of these topics is promoted.
+pub(crate) fn has_finished(survey: &[Result<Route>]) -> bool {
+    let mut errors = survey.iter().filter_map(|route| route.as_ref().err());
+    errors.any(|error| error.kind == ErrorKind::Finished)
 }
 
 /// A topic of a copy that runs.

@@ -49,6 +49,15 @@ impl OffsetMap {
         self.anchors[0]
     }
 
+    /// The part from the offset `target` on, which is not before the first anchor.
+    pub(crate) fn starting_at(&self, target: u64) -> Self {
+        let source = self.to_source(target);
+        let later = self.anchors.iter().filter(|at| at.target > target);
+        let mut anchors = vec![Anchor { source, target }];
+        anchors.extend(later);
+        Self { anchors }
+    }
+
     /// Adds the next record.
     pub(crate) fn push(&mut self, record: Anchor) {
         if self.to_source(record.target) != record.source {
@@ -56,10 +65,12 @@ impl OffsetMap {
         }
     }
 
-    /// The source offset of the record at `target`, which is not before the first anchor.
+    /// The source offset of the record at `target`, or of the first anchor if that is later.
     pub(crate) fn to_source(&self, target: u64) -> u64 {
         let after = self.anchors.partition_point(|at| at.target <= target);
-        let anchor = self.anchors[after - 1];
+        let Some(anchor) = self.anchors[..after].last() else {
+            return self.first().source;
+        };
         anchor.source.saturating_add(target - anchor.target)
     }
 

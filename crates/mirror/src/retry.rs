@@ -67,7 +67,7 @@ impl<'a> Retry<'a> {
                 Ok(result) => result,
                 Err(_) => {
                     stall.get_or_insert_with(|| {
-                        self.stall("a broker does not answer, or a quota holds it back")
+                        self.stall("a broker does not respond, or a quota holds it back")
                     });
                     running.await
                 }

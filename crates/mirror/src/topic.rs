@@ -1,21 +1,23 @@
-//! Prepares the target for the copy of a topic.
+//! Prepares the target for the copy of a topic, and stores the link.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_proto::{boxed, crc32c};
+use futures::{StreamExt, TryStreamExt};
+use highwater_proto::{CollectTree as _, boxed, crc32c};
 
-use crate::checkpoint::Checkpoint;
+use crate::checkpoint::Link;
 use crate::checkpoint_log::CheckpointLog;
 use crate::configs::{
     CLEANUP_POLICY, CREATE_TIME, LARGEST_MESSAGE_BYTES, MAX_MESSAGE_BYTES, SEGMENT_BYTES,
     TIMESTAMP_TYPE, apply_chosen, batch_limit, target_configs,
 };
 use crate::context::Context;
-use crate::likeness::Likeness;
-use crate::way_back::{Round, finished, unless_refused};
-use crate::{Cluster, Error, ErrorKind, NewTopic, Partition, Result, Topic};
-
-pub(crate) const OF_ANOTHER_TOPIC: &str = "the target is a copy of another topic with this name";
+use crate::divergence::Copies;
+use crate::fence::{OWNER, Owner};
+use crate::link::{Sides, Step, Stored};
+use crate::log::Log;
+use crate::opening::{Opening, Pair};
+use crate::{Cluster, Error, ErrorKind, NewTopic, Offsets, Partition, Result, Topic};
 
 const CHECKPOINT_PREFIX: &str = "_mirror.";
 const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
@@ -27,19 +29,268 @@ const CHECKPOINT_CONFIGS: [(&str, &str); 5] = [
 ];
 
 const MAX_NAME_CHARS: usize = 249;
+/// The partitions of one topic that are opened at once. Several topics are prepared side by side.
+const PARALLEL_OPENINGS: usize = 4;
 
-/// The topics that take part in the copy of one topic. In a dry run, `target` and `checkpoints`
-/// lack the partitions that would have been created.
+/// The topics that take part in the copy of one topic. Until they are created, `target` and
+/// `checkpoints` lack partitions.
+#[derive(Clone)]
 pub(crate) struct Route {
     pub(crate) source: Topic,
     pub(crate) target: Topic,
     pub(crate) checkpoints: Topic,
-    /// The source's own checkpoints, if it is a copy too.
-    pub(crate) origins: Option<Topic>,
+    /// The source's link and its checkpoint topic, if the source is a copy of the target.
+    pub(crate) reverse: Option<(Link, Topic)>,
+    /// What is left to do with the stored link.
+    pub(crate) step: Step,
+    /// The link after that step.
+    pub(crate) link: Link,
+    /// The stored link, and the offset after it in the checkpoints of partition 0.
+    pub(crate) stored: Option<Link>,
+    next_offset: u64,
+    /// The target's owner with the fence, if that has yet to be set.
+    missing_fence: Option<String>,
+    /// Whether a partition without a history keeps its offsets.
+    pub(crate) keeps_offsets: bool,
     pub(crate) max_message_bytes: usize,
-    pub(crate) round: Round,
-    /// Whether an earlier run has begun the copy, in either direction.
-    pub(crate) has_begun: bool,
+}
+
+impl Route {
+    /// Reads both sides, and refuses an unsuitable topic. It changes nothing.
+    #[boxed(?Send)]
+    pub(crate) async fn find(context: &Context<'_>, source: &Topic) -> Result<Self> {
+        let cluster = context.target;
+        let name = &context.target_name(&source.name);
+        let target = match cluster.topic(name).await? {
+            Some(target) => target,
+            None => Topic::missing(name, &cluster.id().await?),
+        };
+        // Read before the link, so that a promotion in between cannot look like a missing fence.
+        let missing_fence = check_target(context, source, &target).await?;
+        let stored = Stored::read(cluster, &target).await?;
+        let reverse = find_reverse(context, source, &target).await?;
+        let sides = Sides {
+            source,
+            target: &target,
+            own: stored.link(),
+            reverse: reverse.as_ref().map(|(link, _)| link),
+        };
+        let (step, mut link) = sides.decide(context.options.resume)?;
+        link.carries_access |= context.options.replaces_access;
+        // In a failback, the target may have grown while the source did not follow it.
+        if target.partitions > source.partitions && link.epoch == 0 {
+            let problem = format!(
+                "the target has {} partitions and the source {}, so keys would be in the wrong \
+                 ones",
+                target.partitions, source.partitions
+            );
+            return Err(conflict(name, problem));
+        }
+        let keeps_offsets = match &stored.head {
+            Some(head) if step != Step::Reverse => head.keeps_offsets,
+            _ => cluster.is_native() && context.options.offsets != Offsets::Renumber,
+        };
+        Ok(Self {
+            source: source.clone(),
+            target,
+            stored: stored.link().cloned(),
+            checkpoints: stored.checkpoints,
+            next_offset: stored.next_offset,
+            reverse,
+            step,
+            link,
+            missing_fence,
+            keeps_offsets,
+            max_message_bytes: LARGEST_MESSAGE_BYTES,
+        })
+    }
+
+    /// Checks that every partition can take the step, and returns the checkpoints for it.
+    pub(crate) async fn openings(&self, context: &Context<'_>) -> Result<Vec<Opening>> {
+        if self.step == Step::Follow {
+            return Ok(Vec::new());
+        }
+        let count = self.source.partitions.max(self.target.partitions);
+        let open = async |index| Pair::new(context, self, index).opening(context, self).await;
+        let openings = futures::stream::iter(0..count).map(open);
+        let openings = openings.buffered(PARALLEL_OPENINGS).try_collect().await;
+        // If another run has taken the step meanwhile, its copies would look like other records.
+        self.head(context).check_ends_at(self.next_offset).await?;
+        openings
+    }
+
+    /// Creates, extends and fences the target as needed, and takes the step.
+    #[boxed(?Send)]
+    pub(crate) async fn establish(mut self, context: &Context<'_>) -> Result<Self> {
+        let mut openings = self.openings(context).await?;
+        if self.step == Step::Follow && self.missing_fence.is_some() {
+            self.check_unused(context).await?;
+        }
+        self.create(context).await?;
+        if self.target.partitions > 0 {
+            self.max_message_bytes = batch_limit(context.target, &self.target.name).await?;
+        }
+        if context.options.dry_run {
+            for note in openings.into_iter().flat_map(|opening| opening.notes) {
+                context.note(note);
+            }
+            return Ok(self);
+        }
+        if let Some(owner) = self.missing_fence.take() {
+            let change = [(OWNER, Some(owner.as_str()))];
+            let topic = &self.target.name;
+            context.target.set_configs(topic, &change).await?;
+        }
+        // The target may have taken records until now.
+        openings = self.openings(context).await?;
+        let store = async |opening: Opening| {
+            let pair = Pair::new(context, &self, opening.index);
+            pair.store(context, opening).await.map(drop)
+        };
+        // Partition 0 holds the link, so it comes last: the step is taken in all or in none.
+        let first = (!openings.is_empty()).then(|| openings.remove(0));
+        let others = futures::stream::iter(openings).map(&store);
+        let others = others.buffer_unordered(PARALLEL_OPENINGS);
+        others.try_collect::<()>().await?;
+        if let Some(first) = first {
+            store(first).await?;
+            self.stored = Some(self.link.clone());
+        }
+        self.step = Step::Follow;
+        Ok(self)
+    }
+
+    /// Checks that a copy without a fence has no producers of its own, which one would lock out.
+    async fn check_unused(&self, context: &Context<'_>) -> Result<()> {
+        for index in 0..self.target.partitions {
+            let log = CheckpointLog::new(context.target, &self.checkpoints, &self.target, index);
+            let (last, next_offset) = log.last().await?;
+            if let Some(last) = last.filter(|last| !last.link.is_promoted())
+                && Copies::find(&log.target, &last).await?.has_foreign
+            {
+                log.check_ends_at(next_offset).await?;
+                return Err(foreign_records());
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn head<'a>(&self, context: &Context<'a>) -> CheckpointLog<'a> {
+        CheckpointLog::new(context.target, &self.checkpoints, &self.target, 0)
+    }
+
+    /// Creates or extends the target topic and its checkpoint topic.
+    async fn create(&mut self, context: &Context<'_>) -> Result<()> {
+        let cluster = context.target;
+        let options = &context.options;
+        let mut copy = NewTopic {
+            name: self.target.name.to_string(),
+            partitions: self.source.partitions.max(self.target.partitions),
+            replicas: options.replicas,
+            configs: BTreeMap::new(),
+            validate_only: true,
+        };
+        let configs = CHECKPOINT_CONFIGS.map(|(name, value)| (name.into(), value.into()));
+        let mut companion = NewTopic {
+            name: self.checkpoints.name.to_string(),
+            configs: configs.into(),
+            validate_only: options.dry_run,
+            ..copy.clone()
+        };
+        if self.target.partitions == 0 {
+            copy.configs = target_configs(context, &self.source, &copy.name).await?;
+            ensure(cluster, &self.target, &copy).await?;
+        } else {
+            let begins = matches!(self.step, Step::Begin | Step::Reverse);
+            apply_chosen(context, [&self.source, &self.target], begins).await?;
+        }
+        // The checkpoints come first, because a promotion finds the copies by them.
+        self.checkpoints = match ensure(cluster, &self.checkpoints, &companion).await {
+            // Small segments only save space, and hosted clusters may forbid them.
+            Err(error) if error.kind == ErrorKind::InvalidConfig => {
+                companion.configs.remove(SEGMENT_BYTES);
+                ensure(cluster, &self.checkpoints, &companion).await?
+            }
+            ensured => ensured?,
+        };
+        copy.validate_only = options.dry_run;
+        self.target = ensure(cluster, &self.target, &copy).await?;
+        self.link.target_topic = self.target.id;
+        Ok(())
+    }
+}
+
+/// Refuses a target that would change the records. Returns the owner that it needs as its fence,
+/// unless it has that already.
+async fn check_target(
+    context: &Context<'_>,
+    source: &Topic,
+    target: &Topic,
+) -> Result<Option<String>> {
+    let chosen = &context.options.configs;
+    let replaces_timestamps = Error::permanent("the target topic would replace timestamps");
+    if chosen
+        .get(TIMESTAMP_TYPE)
+        .is_some_and(|it| it != CREATE_TIME)
+    {
+        let remedy = format!("leave {TIMESTAMP_TYPE} out of -c, and set it after the copy");
+        return Err(replaces_timestamps.remedy(remedy));
+    }
+    if target.partitions == 0 {
+        return Ok(None);
+    }
+    let is_same_name = source.cluster == target.cluster && source.name == target.name;
+    if is_same_name && source.id == target.id {
+        return Err(Error::permanent("source and target are the same topic")
+            .remedy("name another cluster, or copy under another name with --prefix"));
+    }
+    if source.id == target.id && !source.id.0.is_nil() {
+        let problem = "the target topic was forked or restored from the source topic";
+        return Err(conflict(&target.name, problem));
+    }
+    let configs = context.target.configs(&target.name).await?;
+    if (configs.get(TIMESTAMP_TYPE)).is_some_and(|config| config.value != CREATE_TIME) {
+        let remedy = format!("set {TIMESTAMP_TYPE}={CREATE_TIME} on it until the copy is complete");
+        return Err(replaces_timestamps.remedy(remedy));
+    }
+    let owner = Owner::of(&configs);
+    if owner.is_mirror() || !context.target.is_native() {
+        return Ok(None);
+    }
+    let owner = chosen.get(OWNER).map_or(owner, |app| Owner(app));
+    Ok(Some(owner.fenced()))
+}
+
+/// The source's link and its checkpoint topic, if the source is a copy of the target.
+async fn find_reverse(
+    context: &Context<'_>,
+    source: &Topic,
+    target: &Topic,
+) -> Result<Option<(Link, Topic)>> {
+    if target.partitions == 0 {
+        return Ok(None);
+    }
+    let stored = match Stored::read(context.source, source).await {
+        // Most sources are no copies, so a user needs no right on their checkpoints.
+        Err(error) if error.kind != ErrorKind::Transient => return Ok(None),
+        stored => stored?,
+    };
+    let Some(link) = stored.link().cloned() else {
+        return Ok(None);
+    };
+    let is_reverse = match link.is_from(target) {
+        Some(is_from_target) => is_from_target,
+        // The link does not name its source. A target with records and without another source can
+        // only be that one or be refused, and the marks of the last records decide which.
+        None => {
+            let own = Stored::read(context.target, target).await?;
+            match own.link() {
+                Some(own) => own.epoch != link.epoch && own.is_from(source) != Some(false),
+                None => has_records(context.target, target).await?,
+            }
+        }
+    };
+    Ok(is_reverse.then_some((link, stored.checkpoints)))
 }
 
 /// Whether a topic belongs to the brokers or to a mirror, and so means nothing in another cluster.
@@ -49,7 +300,7 @@ pub fn is_internal_topic(name: &str) -> bool {
 
 /// The topics of which the `target` has a copy under `prefix`, by their names in the source.
 pub(crate) async fn copied_topics(target: &dyn Cluster, prefix: &str) -> Result<Vec<String>> {
-    let names = std::collections::BTreeSet::from_iter(target.topic_names().await?);
+    let names: BTreeSet<_> = target.topic_names().await?.collect_tree();
     let is_copy =
         |name: &&String| !is_internal_topic(name) && names.contains(&checkpoint_topic(name));
     let copies = names.iter().filter(is_copy);
@@ -57,82 +308,12 @@ pub(crate) async fn copied_topics(target: &dyn Cluster, prefix: &str) -> Result<
     Ok(copies.map(str::to_owned).collect())
 }
 
-/// Creates or extends the target topic and its checkpoint topic as needed.
-pub(crate) async fn prepare(context: &Context<'_>, source: &Topic) -> Result<Route> {
-    let (cluster, options) = (context.target, &context.options);
-    let mut copy = NewTopic {
-        name: format!("{}{}", options.prefix, source.name),
-        partitions: source.partitions,
-        replicas: options.replicas,
-        configs: BTreeMap::new(),
-        validate_only: options.dry_run,
-    };
-    let configs = CHECKPOINT_CONFIGS.map(|(name, value)| (name.into(), value.into()));
-    let mut companion = NewTopic {
-        name: checkpoint_topic(&copy.name),
-        configs: configs.into(),
-        ..copy.clone()
-    };
-    if (options.configs.get(TIMESTAMP_TYPE)).is_some_and(|it| it != CREATE_TIME) {
-        return Err(
-            Error::permanent("the target topic would replace timestamps").remedy(format!(
-                "leave {TIMESTAMP_TYPE} out of -c, and set it after the copy"
-            )),
-        );
-    }
-    let origins = origins_of(context, source).await?;
-    let is_new = standing(context, source).await? == Standing::Missing;
-    if is_new {
-        copy.configs = target_configs(context, source, &copy.name).await?;
-    }
-    let target = ensure(cluster, &copy).await?;
-    let checkpoints = match ensure(cluster, &companion).await {
-        // Small segments only save space, and hosted clusters may forbid them.
-        Err(error) if error.kind == ErrorKind::InvalidConfig => {
-            companion.configs.remove(SEGMENT_BYTES);
-            ensure(cluster, &companion).await?
-        }
-        ensured => ensured?,
-    };
-    let own = CheckpointLog::any_last(cluster, &checkpoints).await?;
-    let own = own.filter(|own| own.target_topic == target.id);
-    let round = Round::find(context, origins.as_ref(), [source, &target], own.as_ref()).await?;
-    if !is_new {
-        apply_chosen(context, [source, &target], own.is_none() || round.is_new).await?;
-    }
-    let max_message_bytes = match target.partitions {
-        0 => LARGEST_MESSAGE_BYTES,
-        _ => batch_limit(cluster, &copy.name).await?,
-    };
-    Ok(Route {
-        source: source.clone(),
-        target,
-        checkpoints,
-        has_begun: own.is_some() || round.number > 0,
-        round,
-        origins,
-        max_message_bytes,
-    })
-}
-
-/// The last checkpoint that an earlier run has left in any partition of a topic.
-pub(crate) async fn last_checkpoint(
-    context: &Context<'_>,
-    source: &str,
-) -> Result<Option<Checkpoint>> {
-    let cluster = context.target;
-    let name = checkpoint_topic(&format!("{}{source}", context.options.prefix));
-    match cluster.topic(&name).await? {
-        Some(checkpoints) => CheckpointLog::any_last(cluster, &checkpoints).await,
-        None => Ok(None),
-    }
-}
-
 /// The error for a target topic that cannot take, or continue, the copy.
 pub(crate) fn conflict(target: &str, problem: impl Into<String>) -> Error {
-    Error::permanent(problem).remedy(format!(
-        "copy under another name with --prefix, or start over: delete \"{target}\" and, if it \
-         exists, \"{}\" in the target. Records that only the target has are lost then",
+    Error::new(ErrorKind::Diverged, problem).remedy(format!(
+        "copy under another name with --prefix, or start over: delete \"{target}\" (in Highwater \
+         with --override-owner) and, if it exists, \"{}\" in the target. Records that only the \
+         target has are lost then",
         checkpoint_topic(target)
     ))
 }
@@ -149,7 +330,8 @@ pub(crate) fn checkpoint_topic(target: &str) -> String {
 
 /// The error for a target that has got records of its own while the copy was not finished.
 pub(crate) fn foreign_records() -> Error {
-    Error::permanent("another producer has written to the target").remedy(
+    let problem = "another producer has written to the target";
+    Error::new(ErrorKind::Diverged, problem).remedy(
         "if clients have switched over to the target, end the copy: import --finish without \
          --from, or export --finish --target-only. Otherwise copy under another name with --prefix",
     )
@@ -162,81 +344,9 @@ pub(crate) fn open_transaction(target: &Partition) -> Error {
     )
 }
 
-/// What the target has of a topic that can be copied.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    Missing,
-    /// It has the topic, and no sign of where from.
-    Blank,
-    /// One of the two topics is a copy of the other.
-    Copy,
-}
-
-/// The source's own checkpoints, if it is a copy too.
-async fn origins_of(context: &Context<'_>, source: &Topic) -> Result<Option<Topic>> {
-    unless_refused(context.source.topic(&checkpoint_topic(&source.name)).await)
-}
-
-/// Refuses an unsuitable topic before anything about it is changed.
-#[boxed(?Send)]
-pub(crate) async fn standing(context: &Context<'_>, source: &Topic) -> Result<Standing> {
-    let name = &format!("{}{}", context.options.prefix, source.name);
-    let cluster = context.target;
-    let Some(target) = &cluster.topic(name).await? else {
-        return Ok(Standing::Missing);
-    };
-    if source.id == target.id && !source.id.0.is_nil() {
-        return Err(Error::permanent("source and target are the same topic")
-            .remedy("name another cluster, or copy under another name with --prefix"));
-    }
-    let checkpoints = cluster.topic(&checkpoint_topic(name)).await?;
-    let own = match &checkpoints {
-        Some(checkpoints) => CheckpointLog::any_last(cluster, checkpoints).await?,
-        None => None,
-    };
-    let own = own.filter(|own| own.target_topic == target.id);
-    let origins = origins_of(context, source).await?;
-    let round = Round::find(context, origins.as_ref(), [source, target], own.as_ref()).await?;
-    let turns = round.is_new;
-    let mut is_copy = turns;
-    if let Some((own, checkpoints)) = own.as_ref().zip(checkpoints.as_ref()).filter(|_| !turns) {
-        match own.is_final {
-            true if !context.options.resume => return Err(finished()),
-            _ if !own.is_from(source.id) => return Err(conflict(name, OF_ANOTHER_TOPIC)),
-            true => check_untouched(cluster, target, checkpoints, round.number).await?,
-            false => {}
-        }
-        is_copy =
-            !own.source_topic.0.is_nil() || is_alike(context, source, target, checkpoints).await?;
-    }
-    // On the way back, the target may have grown while the source did not follow it.
-    if target.partitions > source.partitions && round.number == 0 {
-        let problem = format!(
-            "the target has {} partitions and the source {}, so keys would be in the wrong ones",
-            target.partitions, source.partitions
-        );
-        return Err(conflict(name, problem));
-    }
-    let timestamp_type = cluster.configs(name).await?.remove(TIMESTAMP_TYPE);
-    if timestamp_type.is_some_and(|config| config.value != CREATE_TIME) {
-        let remedy = format!("set {TIMESTAMP_TYPE}={CREATE_TIME} on it until the copy is complete");
-        return Err(Error::permanent("the target topic would replace timestamps").remedy(remedy));
-    }
-    if checkpoints.is_none() && !turns && has_records(cluster, target).await? {
-        return Err(conflict(
-            name,
-            "the target topic already holds other records",
-        ));
-    }
-    Ok(match is_copy {
-        true => Standing::Copy,
-        false => Standing::Blank,
-    })
-}
-
 pub(crate) async fn has_records(cluster: &dyn Cluster, topic: &Topic) -> Result<bool> {
     for index in 0..topic.partitions {
-        let bounds = cluster.bounds(&topic.partition(index)).await?;
+        let bounds = Log::new(cluster, topic, index).bounds().await?;
         if bounds.start < bounds.end {
             return Ok(true);
         }
@@ -244,88 +354,21 @@ pub(crate) async fn has_records(cluster: &dyn Cluster, topic: &Topic) -> Result<
     Ok(false)
 }
 
-/// Whether the records show that a copy which names no topic is one of `source`.
-///
-/// # Errors
-/// They show that it is not.
-async fn is_alike(
-    context: &Context<'_>,
-    source: &Topic,
-    target: &Topic,
-    checkpoints: &Topic,
-) -> Result<bool> {
-    let (cluster, mut differs) = (context.target, false);
-    for index in 0..(source.partitions.min(target.partitions)).min(checkpoints.partitions) {
-        let [from, to, partition] = &[source, target, checkpoints].map(|it| it.partition(index));
-        let log = CheckpointLog { cluster, partition };
-        let last = log.last().await?.0;
-        let Some(last) = last.filter(|last| last.target_topic == target.id) else {
-            continue;
-        };
-        match log.compare(&last, (context.source, from), to).await? {
-            Likeness::Same => return Ok(true),
-            Likeness::Unknown => {}
-            Likeness::Differs(_) | Likeness::Shorter => differs = true,
-        }
-    }
-    match differs {
-        true => Err(conflict(
-            &target.name,
-            format!("{OF_ANOTHER_TOPIC}, or the source has lost records"),
-        )),
-        false => Ok(false),
-    }
-}
-
-/// Checks that no partition of a finished copy has got records of its own since it began
-/// this `round`.
-async fn check_untouched(
-    cluster: &dyn Cluster,
-    target: &Topic,
-    checkpoints: &Topic,
-    round: u32,
-) -> Result<()> {
-    for index in 0..target.partitions.min(checkpoints.partitions) {
-        let partition = &checkpoints.partition(index);
-        let last = CheckpointLog { cluster, partition }.last().await?.0;
-        let Some(last) = last.filter(|last| last.round >= round) else {
-            continue;
-        };
-        let records = &target.partition(index);
-        let own_from = last.map.first().target;
-        // Its own records may have been deleted since.
-        if last.is_final && !last.keeps_offsets && cluster.bounds(records).await?.start > own_from {
-            return Err(foreign_records());
-        }
-        let start = cluster.rest(records, own_from).await?.start;
-        if let Some(next) = cluster.header_from(records, start).await?
-            && !last.has_written(&next)
-        {
-            return Err(foreign_records());
-        }
-    }
-    Ok(())
-}
-
-/// Makes sure that a topic exists with enough partitions.
-async fn ensure(cluster: &dyn Cluster, wanted: &NewTopic) -> Result<Topic> {
+/// Makes sure that the topic, which is `known` so far, exists with enough partitions.
+async fn ensure(cluster: &dyn Cluster, known: &Topic, wanted: &NewTopic) -> Result<Topic> {
     let name = wanted.name.as_str();
     let is_complete = |topic: &Topic| topic.partitions >= wanted.partitions;
-    let changed = match cluster.topic(name).await? {
-        Some(topic) if is_complete(&topic) || wanted.validate_only => return Ok(topic),
-        Some(_) => cluster.add_partitions(name, wanted.partitions).await,
-        None => cluster.create_topic(wanted).await,
-    };
-    changed.map_err(|error| match error.kind {
-        ErrorKind::InvalidConfig => error.remedy("choose another value with -c NAME=VALUE"),
-        _ => error,
-    })?;
-    if wanted.validate_only {
-        return Ok(Topic {
-            name: name.into(),
-            id: Default::default(),
-            partitions: 0,
-        });
+    if known.partitions == 0 {
+        let created = cluster.create_topic(wanted).await;
+        created.map_err(|error| match error.kind {
+            ErrorKind::InvalidConfig => error.remedy("choose another value with -c NAME=VALUE"),
+            _ => error,
+        })?;
+    } else if !is_complete(known) && !wanted.validate_only {
+        cluster.add_partitions(name, wanted.partitions).await?;
+    }
+    if is_complete(known) || wanted.validate_only {
+        return Ok(known.clone());
     }
     let topic = cluster.topic(name).await?.filter(is_complete);
     topic.ok_or_else(|| Error::transient(format!("topic \"{name}\" is still being created")))

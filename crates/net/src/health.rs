@@ -317,7 +317,7 @@ impl Health {
         if space.refusing {
             let message = format!(
                 "{} bytes are free, and with {} kept in reserve (storage.min_free_bytes) there is \
-                 no room for more records: produce is refused. Free space, or delete or trim \
+                 no space for more records: produce is refused. Free space, or delete or trim \
                  topics; writes resume automatically",
                 space.free_bytes, space.floor_bytes
             );
@@ -328,8 +328,8 @@ impl Health {
             && waited >= LONG_WAIT_FOR_CHECKPOINT
         {
             let message = format!(
-                "the journal is full, and all writes have waited {} s for a checkpoint to make \
-                 room; they resume automatically. Check the disk, and what else uses it",
+                "the journal is full, and all writes have waited {} s for a checkpoint to free \
+                 space; they resume automatically. Check the disk, and what else uses it",
                 waited.as_secs()
             );
             found.push((

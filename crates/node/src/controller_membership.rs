@@ -91,7 +91,7 @@ impl ControllerMembership {
             }
             Err(_) => warn!(
                 ?changes,
-                "the controller group's members are not changed yet: too few of its voters answer"
+                "the controller group's members are not changed yet: too few of its voters respond"
             ),
         }
     }

@@ -120,7 +120,7 @@ impl Controller {
         let asking = client.describe(wire::DescribeRequest::default());
         let described = tokio::time::timeout(CONFIRMATION_TIMEOUT, asking).await;
         let described = described
-            .map_err(|_| unconfirmed("it does not answer in time".to_owned()))?
+            .map_err(|_| unconfirmed("it does not respond in time".to_owned()))?
             .map_err(|status| unconfirmed(ApiError::from_status(&status).message))?
             .into_inner();
         if described.registration != Some(encode_registration(&told)) {

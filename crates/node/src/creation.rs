@@ -1,6 +1,7 @@
 //! How the log of a partition's replica is created, also after its creation was lost.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use highwater_config::Config;
 use highwater_consensus::Members;
@@ -52,7 +53,7 @@ fn is_sole(image: &ClusterImage, at: Location) -> bool {
 pub struct LostLog {
     /// Its partition, in words.
     pub name: String,
-    /// As it was, or that of an empty log if its directory is gone.
+    /// As it was, or that of an empty log if its segment files are gone.
     pub creation: Creation,
 }
 
@@ -87,12 +88,18 @@ impl LostLog {
         if has_log || !is_sole(image, at) {
             return None;
         }
-        let has_files = opened.unknown_directories.contains(&spec.directory);
-        let (voters, last) = match has_files {
-            true => (start.founders.clone(), 0),
-            false if check_can_begin(config, image, start).is_ok() => return None,
+        let files = std::fs::read_dir(config.data_dir.join(&spec.directory));
+        let files: Vec<_> = files.into_iter().flatten().flatten().collect();
+        let has_segments = files.iter().any(|file| is_segment_file(&file.path()));
+        // If the start simply created the log again, it would use the lost offsets again.
+        let may_have_begun = opened.damage.is_some() || !files.is_empty();
+        let (voters, last) = if has_segments {
+            (start.founders.clone(), 0)
+        } else if !may_have_begun && check_can_begin(config, image, start).is_ok() {
+            return None;
+        } else {
             // Without the first entry, a later replica gets a snapshot in place of the founders.
-            false => (vec![at.replica], 1),
+            (vec![at.replica], 1)
         };
         let applied = AppliedState {
             index: RaftIndex(last),
@@ -105,4 +112,9 @@ impl LostLog {
             creation: Creation { log, spec, applied },
         })
     }
+}
+
+fn is_segment_file(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|extension| extension == "segment")
 }

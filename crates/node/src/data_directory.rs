@@ -7,12 +7,12 @@ use highwater_cluster::startup::{Directory, RegisteredBroker};
 use highwater_cluster::trusted_clock::LastTime;
 use highwater_config::Config;
 use highwater_consensus::{Members, ReplicaId};
-use highwater_controller::{ControllerLogs, is_controller_log};
+use highwater_controller::{ClusterImage, ControllerLogs, is_controller_log};
 use highwater_net::health::{HealthFinding, HealthState, finding};
 use highwater_proto::task::spawn_blocking;
 use highwater_proto::{BrokerId, CollectTree as _, FindingReason};
 use highwater_storage::fs::Fs;
-use highwater_storage::{Identity, LogId, NewClusterId, Opened, RecoveredLog, Store};
+use highwater_storage::{Identity, LogId, LostTail, NewClusterId, Opened, RecoveredLog, Store};
 use rand::RngExt as _;
 use tracing::{info, warn};
 
@@ -31,6 +31,25 @@ pub(super) struct Recovered {
 }
 
 impl Recovered {
+    /// If the directory has turned out to be an old copy, each log has lost an unknown end. Those
+    /// that no other broker holds continue, and skip the offsets that were used since the copy.
+    ///
+    /// The others are left alone: a log that changes while no replica runs on it stops checkpoints.
+    pub(super) fn note_lost_tails_if_set_back(&mut self, image: &ClusterImage, config: &Config) {
+        let is_set_back = |it: &HealthFinding| it.reason == FindingReason::DirectorySetBack;
+        if !self.findings.iter().any(is_set_back) {
+            return;
+        }
+        let me = BrokerId(config.broker_id);
+        let partitions = image.topics().flat_map(|topic| &topic.partitions);
+        for replica in partitions.filter_map(|partition| partition.replica_on(me)) {
+            if let Some(found) = self.logs.get_mut(&LogId(replica.id.0)) {
+                let lost = LostTail::of_unknown_length(found.log.next_offset());
+                found.log.note_lost_tail(lost);
+            }
+        }
+    }
+
     /// The facts from which the start of the process `run_id` is decided.
     pub(super) fn directory(&self, config: &Config, run_id: u64) -> Directory {
         let log = self.controller.newest.as_ref();
@@ -100,7 +119,7 @@ pub(super) async fn open(config: &Config, fs: Arc<dyn Fs>) -> Result<Recovered, 
     let mut damaged = BTreeMap::new();
     for recovered in &opened.logs {
         if let Some(damage) = &recovered.damage {
-            warn!(log = %recovered.log.id(), reason = damage.reason, "a log is damaged");
+            warn!(log = %recovered.log.id(), reason = damage.reason, "a log is corrupt");
             damaged.insert(recovered.log.id(), damage.reason.clone());
         }
     }
@@ -153,9 +172,9 @@ fn findings(opened: &Opened, data_dir: &str) -> Vec<HealthFinding> {
             HealthState::Critical,
             FindingReason::JournalDamaged,
             format!(
-                "the journal in {data_dir} is damaged: {damage}. Separate findings say what each \
-                 log may lack. A partition that was created in the lost part does not start. \
-                 Check the disk. This stays until the next start"
+                "the journal in {data_dir} is corrupt: {damage}. Separate findings say what each \
+                 log may lack. A partition that was created in the lost part does not start. Check \
+                 the disk. This stays until the next start"
             ),
         ));
     }

@@ -66,7 +66,7 @@ pub enum Error {
     },
     /// The controller's log is damaged, and no other broker has it.
     #[error(
-        "the controller's log in {data_dir} is damaged, so the cluster's metadata is unknown: \
+        "the controller's log in {data_dir} is corrupt, so the cluster's metadata is unknown: \
          {reason}. No other broker can have it. To accept the loss, run `{}`",
         repair_command(.data_dir)
     )]

@@ -158,7 +158,11 @@ async fn register_with_leader(
         let error = match controller.ask(Command::RegisterBroker(me.clone())).await {
             Ok(answered) => {
                 let registered = Registered::of(&answered).map_err(Error::Join)?;
-                info!(broker_id = me.id.0, ?registered, "the cluster has answered");
+                info!(
+                    broker_id = me.id.0,
+                    ?registered,
+                    "the cluster has responded"
+                );
                 return Ok(registered);
             }
             Err(error) => error,

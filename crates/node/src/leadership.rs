@@ -116,7 +116,7 @@ impl Handovers {
     /// Why this broker should lead nothing, if so.
     fn unfit(&self) -> Option<&'static str> {
         if self.peers.was_full() {
-            return Some("the disk has no room for records");
+            return Some("the disk has no space for records");
         }
         if self.peers.lacks_bucket() {
             return Some("evicted records cannot be read");

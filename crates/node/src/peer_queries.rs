@@ -21,7 +21,7 @@ async fn send_one(peers: &Peers, query: &Query) -> Result<Description, String> {
     let timeout = query.purpose.timeout();
     let response = tokio::time::timeout(timeout, describe(peers, query))
         .await
-        .map_err(|_| format!("no answer within {} s", timeout.as_secs()))?
+        .map_err(|_| format!("no response within {} s", timeout.as_secs()))?
         .map_err(|error| error.message)?;
     let description = decode(response).ok_or("it is not a broker of a supported version")?;
     if query.address.is_none() {

@@ -156,7 +156,7 @@ impl QueueControls {
         let calling = Box::pin(self.leaders.control(pending));
         let answer = tokio::time::timeout(ATTEMPT_LIMIT, calling).await;
         answer.unwrap_or_else(|_| {
-            let message = "the partition's leader has not answered in time, and is asked again";
+            let message = "the partition's leader has not responded in time, and is asked again";
             Err(ApiError::new(Reason::RequestTimedOut, message))
         })
     }
@@ -181,7 +181,7 @@ impl QueueControls {
         for error in join_all(reports).await.into_iter().filter_map(Result::err) {
             debug!(
                 ?error,
-                "a coordinator cannot take the answers of partitions now"
+                "a coordinator cannot accept the responses of partitions now"
             );
         }
     }

@@ -87,7 +87,7 @@ impl Reassigner {
         let image = match self.controller.read_barrier().await {
             Ok(image) => image,
             Err(error) => {
-                debug!(%error, "the reassignment waits for the controller to answer");
+                debug!(%error, "the reassignment waits for the controller to respond");
                 return held.clone();
             }
         };
@@ -247,7 +247,7 @@ impl Reassigner {
                 topic = %led.topic_id,
                 partition = %led.partition,
                 "a change of replicas makes no progress: too few of its voters, or of the \
-                 controllers, answer"
+                 controllers, respond"
             );
         }
     }

@@ -14,6 +14,7 @@ mod director;
 mod evict;
 mod findings;
 mod identity;
+mod other_backups;
 mod read_back;
 mod repair;
 mod restore;
@@ -143,7 +144,11 @@ impl Parts {
     /// Works until it is dropped.
     pub(super) async fn run(self) {
         let parts = Arc::new(self);
-        tokio::join!(parts.check_identity(), parts.look_after());
+        tokio::join!(
+            parts.check_identity(),
+            parts.watch_other_backups(),
+            parts.look_after()
+        );
     }
 
     fn period(&self) -> Duration {
@@ -163,7 +168,10 @@ impl Parts {
     async fn look_after(self: &Arc<Self>) {
         // A cluster without a bucket pays nothing.
         let mut standing = self.standing.subscribe();
-        drop(standing.wait_for(|it| *it != Standing::Unbound).await);
+        tokio::select! {
+            () = async { drop(standing.wait_for(|it| *it != Standing::Unbound).await) } => {}
+            () = self.controller.until_backup_is_found() => {}
+        }
         match self.bucket.clone().map(|it| Offloading::new(self, it)) {
             Some(offloading) => {
                 let jobs = Arc::clone(&offloading.jobs);

@@ -66,6 +66,8 @@ struct Patient<'a> {
     failure: Failure,
     /// Whether its log names other voters.
     has_peers: bool,
+    /// Whether a repair has taken it out of its group.
+    is_repaired: bool,
 }
 
 impl ReplicaRepair {
@@ -224,10 +226,10 @@ impl ReplicaRepair {
             if let Some(reason) = reason.filter(|_| partition.replicas.len() > 1) {
                 let operation = ShardOperation::Fail {
                     replica: here.id,
-                    reason: format!("a reader met damage: {reason}"),
+                    reason: format!("a reader found corruption: {reason}"),
                 };
                 if let Err(error) = self.shards.operate(hosted.group, operation) {
-                    debug!(group = hosted.group.0, %error, "cannot stop a damaged replica yet");
+                    debug!(group = hosted.group.0, %error, "cannot stop a corrupt replica yet");
                 }
             }
         }
@@ -312,7 +314,9 @@ impl ReplicaRepair {
                 let (topic, partition) = placed(image, id, index)?;
                 // The image may name its successor already.
                 let is_current = partition.replica_on(self.me)?.id == replica;
+                let here = hosted.replica(id, index);
                 is_current.then_some(Patient {
+                    is_repaired: here.is_some_and(|here| here.is_out_of_group()),
                     topic,
                     index,
                     partition,
@@ -401,6 +405,9 @@ fn tell(
         RepairPlan::Rebuild => Help::Rebuild,
         RepairPlan::AwaitChange => Help::RebuildLater,
         RepairPlan::AwaitMajority => restore_majority(patient.topic, patient.partition),
+        RepairPlan::AcceptLoss if patient.is_repaired => Help::RecoverRepaired {
+            topic: &patient.topic.name,
+        },
         RepairPlan::AcceptLoss if is_moving => Help::AwaitMove {
             topic: &patient.topic.name,
             index: patient.index,

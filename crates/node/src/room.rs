@@ -71,13 +71,14 @@ fn tell_of_change(space: Space, was_refusing: bool) {
         warn!(
             free_bytes = space.free_bytes,
             floor_bytes = space.floor_bytes,
-            "the disk is full down to its reserve: records are refused until there is room again"
+            "the disk is full down to its reserve: records are refused until there is free space \
+             again"
         );
     }
     if !space.refusing && was_refusing {
         info!(
             free_bytes = space.free_bytes,
-            "the disk has room again: records are taken"
+            "the disk has free space again: records are accepted"
         );
     }
 }

@@ -275,7 +275,8 @@ impl Running {
     }
 
     /// Starts the replicas assigned to this broker, and their background tasks.
-    pub(super) async fn serve(self, recovered: Recovered) -> Node {
+    pub(super) async fn serve(self, mut recovered: Recovered) -> Node {
+        recovered.note_lost_tails_if_set_back(&self.cluster.image(), &self.config);
         let health = Arc::new(Health::new(
             Arc::clone(&self.store),
             self.config.data_dir.display().to_string(),

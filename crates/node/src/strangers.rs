@@ -37,10 +37,10 @@ pub(super) async fn tell(peers: Peers, health: Arc<Health>) {
 fn findings(own: Uuid, answering: &[(BrokerId, Uuid)], callers: &[Stranger]) -> Vec<HealthFinding> {
     let told = answering.iter().map(|(broker, other)| {
         let message = format!(
-            "this broker belongs to cluster {own}, but a broker of cluster {other} answers at the \
+            "this broker belongs to cluster {own}, but a broker of cluster {other} responds at the \
              address of broker {broker}. The two clusters share no data. If broker {broker} lost \
-             its disk and founded a cluster anew, stop it, and let it come back into this one \
-             with an empty data directory (`highwater cluster replace {broker}`)"
+             its disk and created a new cluster, stop it, and let it come back into this one with \
+             an empty data directory (`highwater cluster replace {broker}`)"
         );
         finding(HealthState::Critical, FindingReason::OtherCluster, message)
     });

@@ -91,7 +91,7 @@ fn tell_of_doubt(doubt: Option<Doubt>, looks: &mut u32) {
             info!(
                 ?cause,
                 ?vote,
-                "the clock is in doubt: nothing is removed by its age for now"
+                "the clock is untrusted: nothing is removed by age for now"
             );
         }
         None if was_doubted => info!("the clock is trusted: retention by age is active again"),

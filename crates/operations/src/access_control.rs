@@ -257,7 +257,7 @@ impl AccessControl {
                 "enforces nothing, because its auth.enforce is false"
             }
             Ok(Some(_)) => return None,
-            Ok(None) | Err(_) => "did not say whether it enforces rules; try again",
+            Ok(None) | Err(_) => "did not say whether it enforces ACLs; try again",
         };
         Some(format!("broker {} {why}", broker.0))
     }
@@ -389,8 +389,8 @@ impl AccessControl {
         if self.admits_unstored_users() && deleted.any(|user| user.is_blocked || lifts_denials) {
             return Err(ApiError::new(
                 Reason::PolicyViolation,
-                "deleting the user would lift its block or its deny rules for certificates and \
-                 tokens with its name: keep it, or unblock it and revoke those rules first",
+                "deleting the user would lift its block or its deny ACLs for certificates and \
+                 tokens with its name: keep it, or unblock it and revoke those ACLs first",
             ));
         }
         Ok(())
@@ -430,7 +430,7 @@ impl AccessControl {
         let warning = match change {
             Change::Quota(_) => None,
             _ if !auth.is_on() => {
-                Some("auth.methods is empty on this broker, so users and rules have no effect yet")
+                Some("auth.methods is empty on this broker, so users and ACLs have no effect yet")
             }
             Change::Rules(_) | Change::User(_, UserAction::SetBlocked(true)) if !auth.enforce => {
                 Some("auth.enforce is false on this broker, so refusals are only reported")

@@ -74,11 +74,11 @@ impl KeptTopic {
             return None;
         }
         let kept = here.log.committed();
-        if kept.is_empty() {
+        // Transaction markers take offsets too, so this is an upper bound.
+        let count = here.shared.losses().records_in(kept.start.0..kept.end.0);
+        if count == 0 {
             return None;
         }
-        // Transaction markers take offsets too, so this is an upper bound.
-        let count = kept.end.0 - kept.start.0;
         let last_appended_by = here.log.appended_by(Offset(kept.end.0 - 1));
         let is_growing = last_appended_by.is_none_or(|at| now_ms.saturating_sub(at) < RECENT_MS);
         if !is_growing && count < MANY_OFFSETS {

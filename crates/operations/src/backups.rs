@@ -276,7 +276,7 @@ impl Backups {
         let (adopted, dropped) = surveying.await?;
         if hold.is_none() && adopted.is_empty() && topics.is_empty() {
             return Err(refused(
-                "there is no hold, and no point of another cluster to take over",
+                "there is no deletion freeze, and no restore point of another cluster to take over",
             ));
         }
         if !validate_only {
@@ -450,17 +450,18 @@ fn numbered(mut ids: Vec<PointId>, number: Option<u64>) -> Result<Vec<PointId>, 
     match ids.len() {
         1 => Ok(ids),
         0 => Err(refused(format!(
-            "there is no point {number}: highwater remote points lists them"
+            "there is no restore point {number}: highwater remote points lists them"
         ))),
         _ => Err(refused(format!(
-            "a cluster and its copy have each taken a point {number}: choose another number"
+            "a cluster and its copy have each taken a restore point {number}: choose another number"
         ))),
     }
 }
 
 fn no_point() -> ApiError {
     refused(
-        "that cluster has no point in this bucket: highwater remote clusters lists those that have",
+        "that cluster has no restore point in this bucket: highwater remote clusters lists the \
+         clusters that have some",
     )
 }
 
@@ -470,9 +471,10 @@ fn refused(message: impl Into<String>) -> ApiError {
 
 fn of_bucket(error: backup::Error) -> ApiError {
     match error {
-        backup::Error::Lost { .. } => {
-            ApiError::new(Reason::DataLoss, format!("{error}. Use another point"))
-        }
+        backup::Error::Lost { .. } => ApiError::new(
+            Reason::DataLoss,
+            format!("{error}. Use another restore point"),
+        ),
         backup::Error::Unavailable(reason) => ApiError::new(
             Reason::BrokerNotAvailable,
             format!("the object storage cannot be used now: {reason}"),

@@ -56,7 +56,7 @@ pub(crate) fn hint_of(error: &ApiError) -> Option<u32> {
 pub(crate) fn unexpected() -> ApiError {
     ApiError::new(
         Reason::UnknownServerError,
-        "the coordinator answered another question",
+        "the coordinator responded to another request",
     )
 }
 
@@ -96,7 +96,7 @@ impl Coordinators {
     }
 
     /// Whether the cluster has coordinators. Without them it has no groups and no transactions. A
-    /// read must not create them: that fixes their number, and rules out a restore of the cluster.
+    /// read must not create them: that fixes their number, and is refused before a restore.
     ///
     /// # Errors
     /// The controller's, if this broker knows of none and cannot make sure. It may have missed them
@@ -107,6 +107,18 @@ impl Coordinators {
         }
         let newest = self.controller.read_barrier().await?;
         Ok(newest.coordinators().is_some())
+    }
+
+    /// A number that changes whenever a coordinator may have lost entries; 0 if it never has. The
+    /// controller knows of recoveries, and only the coordinator of an offline repair.
+    pub(crate) fn loss_epoch(&self, place: &LocalCoordinator) -> u64 {
+        let image = self.partitions.cluster.image();
+        let partition = image
+            .coordinators()
+            .and_then(|topic| topic.partition(place.index));
+        let recovery = partition.and_then(|partition| partition.last_loss);
+        let repair = u64::from(place.coordinator.view.repair_id());
+        recovery.map_or(0, |group| group.0).wrapping_add(repair)
     }
 
     /// The coordinator of this number, if it exists and is led here.

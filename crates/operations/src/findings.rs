@@ -66,7 +66,7 @@ pub(crate) fn crash_loop(absence: &Absence) -> Option<HealthFinding> {
 /// The finding that Kafka's clients reach other brokers, and not this one.
 fn kafka_listener_missing(partitions: &Partitions) -> Option<HealthFinding> {
     let lacking = partitions.cluster.image().without_kafka_listener();
-    let message = "other brokers have a Kafka listener and this one has none, so Kafka's clients \
+    let message = "other brokers have a Kafka listener and this one has none, so Kafka clients \
                    cannot reach the partitions and groups that it leads. Restart it with \
                    --kafka-listen";
     let (state, reason) = (HealthState::Warning, FindingReason::KafkaListenerMissing);

@@ -9,6 +9,7 @@ use highwater_cluster::api_error;
 use highwater_machines::{HostedPartition, PartitionName};
 use highwater_net::access::{Caller, Permission};
 use highwater_partition::{PartitionLog, ReadError, RecordTime, SearchError, TierError};
+use highwater_proto::loss::Losses;
 use highwater_proto::{ApiError, Reason, boxed};
 use highwater_storage::{Offset, Term};
 use tokio::sync::Notify;
@@ -54,13 +55,15 @@ pub enum OffsetAt {
 }
 
 /// An offset that was found.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     /// `None`: no record is that recent.
     pub offset: Option<Offset>,
     /// The record's timestamp, if it was requested.
     pub timestamp_ms: Option<i64>,
     pub leader_epoch: u64,
+    /// The offsets that the partition has skipped.
+    pub losses: Arc<Losses>,
 }
 
 /// Shared by the partitions of one request: once an election has taken too long, it waits for no
@@ -122,7 +125,10 @@ impl Reader {
             OffsetAt::EndOfEpoch(epoch) if epoch > leader_epoch && leader_epoch > 0 => None,
             OffsetAt::EndOfEpoch(epoch) => {
                 let end = move |log: &PartitionLog, held| log.end_of_term(held, Term(epoch));
-                Some((self.search(&partition, end).await?, None))
+                let end = self.search(&partition, end).await?;
+                // A reader that is among lost records has nothing to take back, since no other
+                // record gets their offsets. Kafka's clients would report a truncated log.
+                Some((Offset(shared.losses().next_used(end.0)), None))
             }
             OffsetAt::EpochOf(offset) => {
                 let term = move |log: &PartitionLog, held| log.term_at(held, offset);
@@ -147,6 +153,7 @@ impl Reader {
             offset: found.map(|(offset, _)| offset),
             timestamp_ms: found.and_then(|(_, timestamp_ms)| timestamp_ms),
             leader_epoch,
+            losses: shared.losses(),
         })
     }
 

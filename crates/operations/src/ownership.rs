@@ -1,5 +1,6 @@
-//! Topics with the config `owner`. This guards an app's state against mistakes; it is not access
-//! control, since any request may override it. No request may change the schema registry's topic.
+//! Topics with the config `owner`. This guards an app's state and a mirror's copies against
+//! mistakes; it is not access control, since any request may override it. No request may change
+//! the schema registry's topic.
 
 use highwater_controller::SCHEMAS_TOPIC_ID;
 use highwater_proto::{ApiError, Reason, TopicId};
@@ -36,6 +37,15 @@ impl Ownership {
                      changed: for its contents, see `highwater schema`"
                 );
                 Err(ApiError::new(Reason::PolicyViolation, message))
+            }
+            Some(owner) if self == Self::Respect && config.is_mirrored() => {
+                let message = format!(
+                    "topic {topic} is a copy that follows another cluster, so only `highwater \
+                     import` may change it; to promote it, run `highwater import --finish \
+                     {topic}`; to alter, trim or delete it anyway, use `--override-owner` \
+                     (`override_owner`)"
+                );
+                Err(ApiError::new(Reason::PolicyViolation, message).with("owner", owner))
             }
             Some(owner) if self == Self::Respect && group != Some(owner) => {
                 let message = format!(

@@ -71,7 +71,7 @@ pub(super) fn leader_term(
         PartitionRole::Quarantined => {
             return Err(ApiError::new(
                 Reason::NotLeaderOrFollower,
-                "the partition's log failed or is damaged, so it has no leader here: see the \
+                "the partition's log failed or is corrupt, so it has no leader here: see the \
                  broker's health",
             ));
         }
@@ -105,6 +105,18 @@ pub(super) struct ReadPosition {
     pub(super) known_epoch: Option<u64>,
     /// Whether the client accepts follower reads.
     pub(super) allow_follower: bool,
+}
+
+impl ReadPosition {
+    /// The log start, if only skipped offsets lie between this position and it. A reader that had
+    /// read everything before a loss has missed nothing when those records expire.
+    pub(super) fn past_trimmed_gap(self, shared: &PartitionShared, view: &View) -> Self {
+        let offset = view.log_start;
+        if self.offset < offset && shared.losses().next_used(self.offset.0) >= offset.0 {
+            return Self { offset, ..self };
+        }
+        self
+    }
 }
 
 /// What a reader may do at its offset, given a snapshot of the partition.

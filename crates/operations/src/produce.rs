@@ -353,7 +353,7 @@ impl Appender {
             }
             Ok(_) => ApiError::new(
                 Reason::UnknownServerError,
-                "the partition answered another question",
+                "the partition responded to another request",
             )
             .into(),
             Err(error) => error.into(),

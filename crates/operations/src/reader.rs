@@ -142,6 +142,12 @@ pub struct Room {
     pub is_empty: bool,
 }
 
+impl Room {
+    fn fits(self, bytes: u64) -> bool {
+        self.is_empty || bytes <= self.bytes
+    }
+}
+
 impl Reader {
     pub fn new(
         config: Arc<Config>,
@@ -254,8 +260,9 @@ impl Reader {
         room: Room,
         form: Form,
     ) -> Result<Read, ApiError> {
-        let (partition, place) = (&from.partition, &from.place);
+        let partition = &from.partition;
         let view = View::of(&partition.shared);
+        let place = &from.place.past_trimmed_gap(&partition.shared, &view);
         let position = position::position(&self.partitions, partition, &view, place).await?;
         let nothing = |found| Read {
             marks: Marks::of(&view),
@@ -286,8 +293,7 @@ impl Reader {
         if form == Form::DenseBatches {
             stored = self.without_gaps(stored, place.offset, max_bytes).await?;
         }
-        let fits = |bytes| room.is_empty || bytes <= room.bytes;
-        if !fits(stored.bytes) {
+        if !room.fits(stored.bytes) {
             return Ok(nothing(Found::Nothing));
         }
         let read = match form {
@@ -319,7 +325,7 @@ impl Reader {
                 }
             }
         };
-        Ok(match fits(read.bytes) {
+        Ok(match room.fits(read.bytes) {
             true => read,
             false => nothing(Found::Nothing),
         })

@@ -3,6 +3,7 @@
 
 mod configs;
 mod describe;
+mod skip;
 mod subject_strategies;
 mod trim;
 mod unknown_outcome;

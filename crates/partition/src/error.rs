@@ -146,6 +146,25 @@ pub enum Error {
         /// First offset not committed.
         high_watermark: Offset,
     },
+    /// A request to skip no offsets, or too many.
+    #[error(
+        "the offsets from {from} to {to} cannot be skipped: one request skips 1 to 4 * 10^12 \
+         offsets, and none beyond 2^52"
+    )]
+    TooManySkipped {
+        /// The first offset to skip.
+        from: Offset,
+        /// The offset at which to continue.
+        to: Offset,
+    },
+    /// A request to skip offsets that do not follow the end of the log.
+    #[error("the offsets from {from} on cannot be skipped, because the log ends at {log_end}")]
+    SkipsElsewhere {
+        /// The first offset to skip.
+        from: Offset,
+        /// The offset after everything that is applied or proposed.
+        log_end: Offset,
+    },
     /// The batch has no valid header: the caller did not check it.
     #[error("the batch is malformed: {reason}")]
     Malformed {
@@ -185,7 +204,8 @@ impl Error {
             Self::Unverified { .. } => Reason::ConcurrentTransactions,
             Self::TooManyAborted { .. } | Self::TooManyQueues => Reason::LimitExceeded,
             Self::QueueChanged => Reason::QueueNotOpen,
-            Self::OffsetOutOfRange { .. } => Reason::OffsetOutOfRange,
+            Self::TooManySkipped { .. } => Reason::InvalidRequest,
+            Self::OffsetOutOfRange { .. } | Self::SkipsElsewhere { .. } => Reason::OffsetOutOfRange,
             Self::Malformed { .. } | Self::MissingKey { .. } => Reason::InvalidRecord,
             Self::Refused(refusal) => {
                 refusal.reason(Reason::NotLeaderOrFollower, Reason::UnknownTopicOrPartition)

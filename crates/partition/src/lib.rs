@@ -57,7 +57,7 @@ pub use machine::{
     check_timestamp,
 };
 pub use marks::TimeMarks;
-pub use point_state::{PointState, RestoredState};
+pub use point_state::{PointState, RestoreGap, RestoredState};
 pub use producer_budget::ProducerBudget;
 pub use producer_limits::{NoRoom, ProducerCount, ProducerLimit, ProducerLimits};
 pub use producers::{ProducerSummary, ProducerTable};

@@ -4,6 +4,7 @@ mod admission;
 mod command;
 mod queues;
 mod remote;
+mod skip;
 mod time_notes;
 mod topic_limits;
 mod transactions;
@@ -139,6 +140,8 @@ impl PartitionMachine {
             } => Ok(self.decide_probe(abort, next_sequence)),
             Command::AbortOrphan(orphan) => Ok(self.decide_orphan(orphan)),
             Command::CommitOrphan(orphan, marker) => Ok(self.decide_lost_marker(orphan, marker)),
+            Command::Skip(offsets) => self.decide_skip(offsets),
+            Command::NoteLoss => Ok(skip::propose(1)),
             Command::Trim { to } => self.decide_trim(to),
             Command::ExpireProducers { trusted } => Ok(self.decide_expiry(limits, trusted, now)),
             Command::NoteTime { trusted } => Ok(self.decide_note(trusted, now)),
@@ -351,6 +354,10 @@ impl PartitionMachine {
                 }
                 self.pending.push_events(index, base_offset, events);
             }
+            EntryKind::Lost { offset_count } => {
+                let next_offset = base_offset.plus(offset_count);
+                self.pending.push_batch(index, next_offset, None);
+            }
         }
     }
 
@@ -369,6 +376,9 @@ impl PartitionMachine {
         let applied = match entry.kind {
             EntryKind::Batch(facts) => self.state.apply_batch(entry.base_offset, &facts),
             EntryKind::Events => self.state.apply_events(&entry.data),
+            EntryKind::Lost { offset_count } => {
+                self.state.apply_lost(entry.base_offset, offset_count)
+            }
         };
         applied.map_err(|reason| InvalidEntry {
             index: entry.index,

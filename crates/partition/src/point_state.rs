@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_consensus::machine::BatchFacts;
 use highwater_proto::batch::{self, BatchHeader};
+use highwater_proto::loss::{LossCause, Losses, offset_after_unknown_end};
 use highwater_storage::{Offset, Term};
 
 use crate::queue::Queues;
@@ -23,12 +24,24 @@ pub struct PointState {
     state: State,
 }
 
+/// What decides the offsets that a restored partition skips. The original may have used any number
+/// of offsets after the point.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreGap {
+    /// When the restore was begun, in milliseconds since the Unix epoch.
+    pub started_ms: i64,
+    /// What readers are told of the loss.
+    pub cause: LossCause,
+}
+
 /// The state with which a restored partition begins.
 #[derive(Debug)]
 pub struct RestoredState {
     /// The control batches that follow the point's records, one for each open transaction.
     pub aborts: Vec<Bytes>,
-    /// The offsets of the log with them.
+    /// The number of offsets that are skipped after them.
+    pub skipped: u64,
+    /// The offsets of the log with both.
     pub offsets: Range<Offset>,
     /// The machine's snapshot after them.
     pub snapshot: Bytes,
@@ -45,6 +58,7 @@ impl PointState {
             delete_horizon: Arc::clone(&applied.delete_horizon),
             remote: Arc::clone(&applied.remote),
             queues: Arc::clone(&applied.queues),
+            losses: Arc::clone(&applied.losses),
             ..State::default()
         };
         if log_start > state.log_start {
@@ -79,6 +93,11 @@ impl PointState {
     /// The offsets from the log start to the high watermark.
     pub fn offsets(&self) -> Range<Offset> {
         self.state.log_start..self.state.next_offset
+    }
+
+    /// The offsets that the partition had skipped.
+    pub fn losses(&self) -> &Losses {
+        &self.state.losses
     }
 
     /// The offset below which all transactions had ended.
@@ -121,7 +140,8 @@ impl PointState {
     /// Takes the queues back to what they were before any partition was captured. Otherwise a
     /// record could be done whose result or dead letter the point lacks.
     pub fn set_queues(&mut self, earlier: &Queues) {
-        Arc::make_mut(&mut self.state.queues).go_back(earlier, self.state.log_start);
+        let state = &mut self.state;
+        Arc::make_mut(&mut state.queues).go_back(earlier, state.log_start, &state.losses);
     }
 
     /// The share groups that have a queue.
@@ -134,12 +154,17 @@ impl PointState {
         self.state.queues = Arc::default();
     }
 
-    /// Aborts the open transactions. `aborted` are those of frames that were written to the bucket
-    /// earlier: compaction may have removed them from the log and the state since.
+    /// Aborts the open transactions, and skips the `gap`. `aborted` are the transactions of frames
+    /// that were written to the bucket earlier: compaction may have removed them from the log and
+    /// the state since.
     ///
     /// # Errors
     /// Why no partition can have such a state.
-    pub fn restored(self, aborted: &[Arc<AbortedIndex>]) -> Result<RestoredState, String> {
+    pub fn restored(
+        self,
+        aborted: &[Arc<AbortedIndex>],
+        gap: Option<RestoreGap>,
+    ) -> Result<RestoredState, String> {
         let mut state = self.state;
         // The restored log is compacted anew.
         state.delete_horizon = Arc::default();
@@ -152,9 +177,15 @@ impl PointState {
             state.apply_batch(state.next_offset, &BatchFacts::from(&header))?;
             aborts.push(marker);
         }
+        let end = state.next_offset.0;
+        if let Some(gap) = gap {
+            let next = offset_after_unknown_end(end, gap.started_ms);
+            state.skip_to(Offset(next), gap.cause);
+        }
         state.check()?;
         Ok(RestoredState {
             aborts,
+            skipped: state.next_offset.0 - end,
             offsets: state.log_start..state.next_offset,
             snapshot: state.encode(),
         })

@@ -121,7 +121,7 @@ impl fmt::Display for NoRoom {
         write!(
             f,
             "the partition has reached its limit of {most} idempotent producers ({part}{key}) and \
-             none can make room: "
+             none can be evicted: "
         )?;
         let (evicted, source, key) = match self.evicted {
             None => {

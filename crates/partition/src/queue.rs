@@ -29,6 +29,7 @@ mod wire;
 
 use std::sync::Arc;
 
+use highwater_proto::loss::Losses;
 use highwater_proto::queue::{Action, Control, Start};
 use highwater_storage::Offset;
 use rpds::RedBlackTreeMapSync;
@@ -230,25 +231,25 @@ impl Queues {
     }
 
     /// Drops the unfinished records and dead letters below `log_start`, and counts them as lost.
-    pub(crate) fn trim(&mut self, log_start: Offset) {
+    pub(crate) fn trim(&mut self, log_start: Offset, losses: &Losses) {
         self.event_bytes.forget_below(log_start);
         let behind = self.iter().filter(|(_, it)| it.first_needed() < log_start);
         for group in Vec::from_iter(behind.map(|(group, _)| Arc::clone(group))) {
             if let Some(queue) = self.by_group.get_mut(&group) {
-                queue.trim(log_start);
+                queue.trim(log_start, losses);
             }
         }
     }
 
     /// Takes each queue back to what it was `earlier`, unless it was opened or reset meanwhile.
-    pub(crate) fn go_back(&mut self, earlier: &Self, log_start: Offset) {
+    pub(crate) fn go_back(&mut self, earlier: &Self, log_start: Offset, losses: &Losses) {
         for (group, then) in earlier.iter() {
             let now = self.by_group.get_mut(group);
             if let Some(now) = now.filter(|now| now.generation == then.generation) {
                 now.clone_from(then);
             }
         }
-        self.trim(log_start);
+        self.trim(log_start, losses);
     }
 
     /// The queues with which a restored partition begins. No worker holds their records.

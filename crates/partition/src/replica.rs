@@ -39,6 +39,7 @@ impl PartitionReplica {
         shared: Arc<PartitionShared>,
     ) -> Result<Self, BadSnapshot> {
         let machine = PartitionMachine::new(snapshot, limits)?;
+        shared.set_first_loss_epoch(machine.state().losses.epoch());
         let mut replica = Self {
             machine,
             shared,
@@ -106,6 +107,7 @@ impl Machine for PartitionReplica {
             | Error::TransactionOpen { .. }
             | Error::TooManyAborted { .. }
             | Error::TooManyQueues
+            | Error::SkipsElsewhere { .. }
             | Error::OffsetOutOfRange { .. } => true,
             // A later leader may have stored the batch, and would answer its retry as a duplicate.
             Error::MessageTooLarge { .. } | Error::InvalidTimestamp { .. } => true,
@@ -114,6 +116,7 @@ impl Machine for PartitionReplica {
             | Error::InvalidProducerEpoch { .. }
             | Error::TransactionEnded { .. }
             | Error::MissingKey { .. }
+            | Error::TooManySkipped { .. }
             | Error::Malformed { .. } => false,
             // Callers try again after these.
             Error::TooManyProducers(_)
@@ -143,10 +146,7 @@ impl Machine for PartitionReplica {
         base_offset: Offset,
         offset_count: u32,
     ) -> Result<(), InvalidEntry> {
-        self.machine.apply_lost(index, base_offset, offset_count)?;
-        let offsets = base_offset..base_offset.plus(offset_count);
-        self.shared.note_skipped(offsets);
-        Ok(())
+        self.machine.apply_lost(index, base_offset, offset_count)
     }
 
     fn snapshot(&self) -> Bytes {

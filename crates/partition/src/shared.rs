@@ -1,12 +1,12 @@
 //! What readers see of a partition without asking its shard.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use highwater_consensus::ReplicaId;
 use highwater_consensus::machine::Role;
+use highwater_proto::loss::{Loss, Losses};
 use highwater_storage::sync::{
     ArcSwap, ArcSwapOption, AtomicBool, AtomicU64, AtomicUsize, Mutex, Ordering,
 };
@@ -107,7 +107,9 @@ pub struct PartitionShared {
     evicted_producers: AtomicUsize,
     is_short: AtomicBool,
     is_deleted: AtomicBool,
-    skipped: ArcSwapOption<Range<Offset>>,
+    losses: ArcSwap<Losses>,
+    /// The loss epoch of the state that the replica started with.
+    first_loss_epoch: AtomicU64,
     marks: ArcSwap<TimeMarks>,
     delete_horizon: ArcSwap<DeleteHorizon>,
     remote: ArcSwap<Remote>,
@@ -143,7 +145,8 @@ impl PartitionShared {
             evicted_producers: AtomicUsize::new(0),
             is_short: AtomicBool::new(false),
             is_deleted: AtomicBool::new(false),
-            skipped: ArcSwapOption::default(),
+            losses: ArcSwap::default(),
+            first_loss_epoch: AtomicU64::new(0),
             marks: ArcSwap::default(),
             delete_horizon: ArcSwap::default(),
             remote: ArcSwap::default(),
@@ -257,10 +260,21 @@ impl PartitionShared {
         self.is_short.load(Ordering::SeqCst)
     }
 
-    /// The last run of offsets that this replica skipped since its start, because their records
-    /// may be lost.
-    pub fn skipped(&self) -> Option<Range<Offset>> {
-        self.skipped.load().as_deref().cloned()
+    /// The offsets that were skipped because their records may be lost. They are at least as new as
+    /// any offset loaded before.
+    pub fn losses(&self) -> Arc<Losses> {
+        self.losses.load_full()
+    }
+
+    /// The latest loss, if the replica has learned of it since its start.
+    pub fn recent_loss(&self) -> Option<Loss> {
+        let losses = self.losses.load();
+        let is_recent = losses.epoch() != self.first_loss_epoch.load(Ordering::Relaxed);
+        losses.latest().filter(|_| is_recent).cloned()
+    }
+
+    pub(super) fn set_first_loss_epoch(&self, epoch: u64) {
+        self.first_loss_epoch.store(epoch, Ordering::Relaxed);
     }
 
     /// Whether its topic was deleted.
@@ -276,12 +290,6 @@ impl PartitionShared {
 
     pub(super) fn set_short(&self) {
         self.is_short.store(true, Ordering::SeqCst);
-    }
-
-    pub(super) fn note_skipped(&self, offsets: Range<Offset>) {
-        let before = self.skipped().filter(|before| before.end == offsets.start);
-        let start = before.map_or(offsets.start, |before| before.start);
-        self.skipped.store(Some(Arc::new(start..offsets.end)));
     }
 
     /// When the records were in the log.
@@ -448,6 +456,7 @@ impl PartitionShared {
                 shown.store(Arc::clone(current));
             }
         }
+        update(&self.losses, &state.losses);
         update(&self.marks, &state.marks);
         update(&self.remote, &state.remote);
         update(&self.transactions, state.transactions.view());
@@ -479,7 +488,7 @@ impl PartitionShared {
         let before = self.high_watermark.swap(high_watermark.0, Ordering::SeqCst);
         debug_assert!(before <= high_watermark.0, "the high watermark went back");
         if before < high_watermark.0 && self.role().is_serving() {
-            let records = high_watermark.0 - before;
+            let records = self.losses.load().records_in(before..high_watermark.0);
             self.led_records.fetch_add(records, Ordering::Relaxed);
         }
         let stable_before = self.last_stable_offset.swap(stable.0, Ordering::SeqCst);

@@ -9,6 +9,7 @@ use highwater_consensus::machine::{BatchFacts, Timestamp};
 use highwater_proto::ProducerId;
 use highwater_proto::batch::{BatchHeader, TimestampType};
 use highwater_proto::internal::v1 as wire;
+use highwater_proto::loss::{Loss, LossCause, Losses};
 use highwater_proto::transaction::Marker;
 use highwater_proto::wire::Wire;
 use highwater_storage::{Frame, FrameKind, Offset, frame_bytes};
@@ -51,6 +52,8 @@ pub struct State {
     pub remote: Arc<Remote>,
     /// The progress of share groups.
     pub queues: Arc<Queues>,
+    /// The offsets that were skipped because their records may be lost.
+    pub losses: Arc<Losses>,
 }
 
 /// A snapshot that no known version wrote.
@@ -127,8 +130,17 @@ impl State {
         offset_count: u32,
     ) -> Result<(), String> {
         self.check_base(base_offset)?;
-        self.next_offset = base_offset.plus(offset_count);
+        self.skip_to(base_offset.plus(offset_count), LossCause::Failure);
         Ok(())
+    }
+
+    /// Continues at `end`, and notes the offsets before it as a loss.
+    pub(super) fn skip_to(&mut self, end: Offset, cause: LossCause) {
+        if end > self.next_offset {
+            let offsets = self.next_offset.0..end.0;
+            Arc::make_mut(&mut self.losses).add(Loss { offsets, cause });
+            self.next_offset = end;
+        }
     }
 
     fn check_base(&self, base_offset: Offset) -> Result<(), String> {
@@ -212,7 +224,10 @@ impl State {
             Arc::make_mut(&mut self.remote).forget_below(log_start);
         }
         if !self.queues.is_unused() {
-            Arc::make_mut(&mut self.queues).trim(log_start);
+            Arc::make_mut(&mut self.queues).trim(log_start, &self.losses);
+        }
+        if !self.losses.is_empty() {
+            Arc::make_mut(&mut self.losses).forget_below(log_start.0);
         }
     }
 
@@ -233,6 +248,7 @@ impl State {
             delete_horizon,
             remote,
             queues,
+            losses: Losses::encode(&self.losses),
         };
         snapshot.encode_to_vec().into()
     }
@@ -264,6 +280,7 @@ impl State {
                 .map_err(bad)?,
             remote: Arc::new(Remote::decode(remote).map_err(bad)?),
             queues: Arc::new(Queues::decode(snapshot.queues).map_err(bad)?),
+            losses: Arc::new(Losses::decode(snapshot.losses).map_err(bad)?),
             producers: ProducerTable::decode(snapshot.producers).map_err(bad)?,
             evicted: EvictedProducers::decode(&snapshot.evicted_producers).map_err(bad)?,
             marks: Arc::new(marks),
@@ -277,6 +294,9 @@ impl State {
     pub(super) fn check(&self) -> Result<(), String> {
         if self.log_start > self.next_offset {
             return Err("its log start lies beyond its next offset".to_owned());
+        }
+        if self.losses.epoch() > self.next_offset.0 {
+            return Err("its latest loss ends beyond its next offset".to_owned());
         }
         self.producers.check(self.next_offset)?;
         self.queues.check(self.log_start, self.next_offset)?;

@@ -83,12 +83,20 @@ impl Decider<'_> {
         let registry = self.registry;
         let (mut weight, mut count) = (registry.weight, registry.record_count());
         let (mut highest_id, mut records) = (registry.highest_id, Vec::new());
+        let mut has_lost_ids = registry.has_lost_ids;
         for (key, value) in edits {
             let (record, old) = (Record::new(key, value.as_ref()), registry.weight_of(key));
             weight.replace(old, record.weight());
             count = count + usize::from(value.is_some()) - usize::from(old.bytes > 0);
             if let Key::Schema(id) = key {
                 highest_id = highest_id.max(*id);
+                // While ids are lost, the first id that this registry chooses is that of a skip.
+                if let Some(Value::Schema(schema)) = value
+                    && *id > registry.highest_id
+                    && !schema.is_imported
+                {
+                    has_lost_ids = false;
+                }
             }
             records.push(record);
         }
@@ -103,6 +111,7 @@ impl Decider<'_> {
         let head = Value::Head(Head {
             highest_id,
             fingerprint: weight.fingerprint,
+            has_lost_ids,
         });
         records.extend((!edits.is_empty()).then(|| Record::new(&Key::Head, Some(&head))));
         Ok(Decision { records, answer })

@@ -1,13 +1,14 @@
-//! Taking over from another registry.
+//! Skipping ids, when a registry takes over from another one or has lost the end of its own log.
 //!
-//! That may have given out ids which were not copied, and copied records may name them. Given out
-//! again, they would decode wrongly. So a registry counts on only from an id of its own, and skips
-//! ids after any other. The distance is random, because several may take over from the same id.
+//! In both cases it does not know all ids that were given out, and records may name them. Given out
+//! again, they would decode wrongly. So a registry counts on only from an id that it knows to be
+//! the last. The distance is random, because several registries may continue from the same id, for
+//! example when a backup is restored twice.
 
 use highwater_schema::failover::{self, FINISHED, SKIPS};
 use highwater_schema::{Mode, Registered, Settings};
 
-use crate::decider::{Decider, Decision, Limits};
+use crate::decider::{Decider, Decision, Edits, Limits};
 use crate::error::Error;
 use crate::record::{Key, Value, guid_of};
 use crate::registration::{Arrival, MAX_NUMBER};
@@ -20,9 +21,39 @@ const SKIPPED_SHARE: u32 = 512;
 impl Decider<'_> {
     /// The id of a new schema.
     pub(crate) fn next_id(&self) -> u32 {
-        match self.registry.last_schema.is_imported {
-            true => self.id_after_skips(0),
-            false => self.registry.highest_id + 1,
+        if self.registry.has_lost_ids {
+            self.skip_id() + 1
+        } else if self.registry.last_schema.is_imported {
+            self.id_after_skips(0)
+        } else {
+            self.registry.highest_id + 1
+        }
+    }
+
+    /// The id at which a skip ends. The unknown records may include a skip too, and all their ids
+    /// must lie below.
+    fn skip_id(&self) -> u32 {
+        self.id_after_skips(1)
+    }
+
+    /// Adds a soft-deleted schema at the end of a skip. It tells a registry that copies this one
+    /// that its own versions with lower ids were left behind.
+    pub(crate) fn skip(&self) -> Result<Edits, Error> {
+        let id = self.skip_id();
+        let definition = failover::skip(self.registry.highest_id, id);
+        let skip = Registered::new(id, guid_of(&definition), definition);
+        let arrival = Arrival {
+            is_deleted: true,
+            is_imported: false,
+        };
+        self.unlimited().addition(SKIPS, id, &skip, arrival)
+    }
+
+    /// A registry that is full must be able to take over too.
+    fn unlimited(&self) -> Self {
+        Self {
+            limits: Limits::NONE,
+            ..*self
         }
     }
 
@@ -35,26 +66,12 @@ impl Decider<'_> {
     }
 
     /// Ends an import whose source is lost. Answers with the id above which new schemas get theirs.
-    /// A soft-deleted schema has that id, and tells later copies of the failover.
     ///
     /// The mode need not be `IMPORT`: records may have been copied without a follower of schemas.
     pub fn finish_import(&self) -> Result<Decision<u32>, Error> {
         let registry = self.registry;
         self.writable_mode("")?;
-        // The source may have skipped too, and all that it left behind must lie below.
-        let id = self.id_after_skips(1);
-        let definition = failover::skip(registry.highest_id, id);
-        let skip = Registered::new(id, guid_of(&definition), definition);
-        let arrival = Arrival {
-            is_deleted: true,
-            is_imported: false,
-        };
-        // A registry that is full must be able to take over too.
-        let unlimited = Self {
-            limits: Limits::NONE,
-            ..*self
-        };
-        let mut edits = unlimited.addition(SKIPS, id, &skip, arrival)?;
+        let mut edits = self.skip()?;
         let mark = Settings {
             normalize: Some(true),
             ..Settings::default()
@@ -67,6 +84,6 @@ impl Decider<'_> {
             let key = Key::Settings(subject.to_owned());
             edits.push((key, Some(Value::Settings(settings))));
         }
-        unlimited.decide(&edits, id)
+        self.unlimited().decide(&edits, self.skip_id())
     }
 }

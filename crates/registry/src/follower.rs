@@ -1,22 +1,30 @@
 //! Follows the registry's log, in pieces.
 //!
-//! Each round begins with the head that the last one ended with, so that a log which has become
-//! another is noticed even if it is as long. If the changes do not lead to the fingerprint in the
-//! new head, compaction has removed a deletion meanwhile or a recovery has cut the log, and it is
-//! read again from its start. That holds also for a round that began there, which may pause for any
-//! time between two pieces. If two such rounds find the same, the log is as they found it.
+//! Every batch ends with a head, so offsets behind the last head were skipped after a loss, and the
+//! end of such a log is its loss epoch. When the epoch changes, the follower forgets what it has
+//! read and starts again, and the registry must skip ids.
+//!
+//! Beside that, each round checks the last record: the state must have the fingerprint in the head.
+//! It does not if the follower has missed something that the log no longer shows, such as a
+//! deletion that compaction has removed, and then too the log is read from its start. If two whole
+//! rounds find the same, the log is as they found it.
 
 use std::collections::BTreeMap;
 
 use crate::record::{Head, Key, Record, UnreadableRecord, Value, Weight};
 use crate::registry::Registry;
 
-/// The most ids that are left out after lost records. A repair can skip far more offsets.
-const MOST_LOST_IDS: u32 = 100_000;
-
 /// Where a broker stands in the log, and what it has read and not applied.
 #[derive(Debug, Default)]
 pub struct Follower {
+    /// The offset at which the log went on after the latest loss that this follower has seen.
+    loss_epoch: u64,
+    round: Round,
+}
+
+/// One pass to the end of the log.
+#[derive(Debug, Default)]
+struct Round {
     /// The last head that was applied, with its offset. `None`: the round reads the whole log.
     applied: Option<(u64, Head)>,
     /// The fingerprint of the last round, if that read the whole log and did not fit its head.
@@ -31,23 +39,25 @@ pub struct Follower {
 pub struct Changes {
     is_whole: bool,
     highest_id: u32,
+    has_lost_ids: bool,
     records: BTreeMap<Key, (Option<Value>, Weight)>,
 }
 
 impl Follower {
     /// Where the next piece begins.
     pub fn next_offset(&self) -> u64 {
-        self.next_offset
+        self.round.next_offset
     }
 
     /// Takes a record of a piece. Those in front of [`next_offset`](Self::next_offset) are ignored.
     pub fn take(&mut self, offset: u64, record: &Record) -> Result<(), UnreadableRecord> {
-        if offset < self.next_offset {
+        let round = &mut self.round;
+        if offset < round.next_offset {
             return Ok(());
         }
         match record.parse()? {
-            (_, Some(Value::Head(head))) => self.head = Some((offset, head)),
-            (key, value) => drop(self.read.insert(key, (value, record.weight()))),
+            (_, Some(Value::Head(head))) => round.head = Some((offset, head)),
+            (key, value) => drop(round.read.insert(key, (value, record.weight()))),
         }
         Ok(())
     }
@@ -60,38 +70,52 @@ impl Follower {
         high_watermark: u64,
         registry: &Registry,
     ) -> Option<Changes> {
-        self.next_offset = next_offset;
+        self.round.next_offset = next_offset;
         if next_offset < high_watermark {
             return None;
         }
-        let Self {
-            applied,
-            doubted,
-            head,
-            read,
-            ..
-        } = std::mem::take(self);
-        let empty = Registry::default();
-        let base = if applied.is_some() { registry } else { &empty };
-        let mut weight = base.weight;
-        for (key, (_, new)) in &read {
-            weight.replace(base.weight_of(key), *new);
-        }
-        let fits = head.is_some_and(|(_, head)| head.fingerprint == weight.fingerprint);
-        if applied != head && !fits && doubted != Some(weight.fingerprint) {
-            self.doubted = applied.is_none().then_some(weight.fingerprint);
+        let round = std::mem::take(&mut self.round);
+        let records_end = round.head.map_or(0, |(offset, _)| offset + 1);
+        let ends_in_loss = high_watermark > records_end;
+        if ends_in_loss && high_watermark != self.loss_epoch {
+            self.loss_epoch = high_watermark;
             return None;
         }
-        (self.applied, self.next_offset) = (head, head.map_or(0, |(offset, _)| offset));
-        // Every batch ends with a head, so later offsets are those of records that were lost.
-        let lost = high_watermark.saturating_sub(head.map_or(0, |(offset, _)| offset + 1));
-        let lost_ids = u32::try_from(lost).unwrap_or(u32::MAX).min(MOST_LOST_IDS);
-        let highest_id = head.map_or(0, |(_, head)| head.highest_id);
+        let is_whole = round.applied.is_none();
+        let fingerprint = round.fingerprint(registry);
+        let (head_offset, head) = round.head.unwrap_or_default();
+        let fits = round.head == round.applied
+            || round.head.is_some() && head.fingerprint == fingerprint
+            || round.doubted == Some(fingerprint);
+        if !fits {
+            self.round.doubted = is_whole.then_some(fingerprint);
+            return None;
+        }
+        self.round.applied = round.head;
+        self.round.next_offset = head_offset;
         Some(Changes {
-            is_whole: applied.is_none(),
-            highest_id: highest_id.saturating_add(lost_ids),
-            records: read,
+            is_whole,
+            highest_id: head.highest_id,
+            has_lost_ids: ends_in_loss || head.has_lost_ids,
+            records: round.read,
         })
+    }
+}
+
+impl Round {
+    /// The fingerprint that the registry will have once the round is applied.
+    fn fingerprint(&self, registry: &Registry) -> u64 {
+        let empty = Registry::default();
+        let base = if self.applied.is_some() {
+            registry
+        } else {
+            &empty
+        };
+        let mut weight = base.weight;
+        for (key, (_, new)) in &self.read {
+            weight.replace(base.weight_of(key), *new);
+        }
+        weight.fingerprint
     }
 }
 
@@ -113,6 +137,7 @@ impl Changes {
             *registry = Registry::default();
         }
         registry.highest_id = highest_id;
+        registry.has_lost_ids = self.has_lost_ids;
         for (key, (value, weight)) in self.records {
             registry.apply(key, value, weight);
         }

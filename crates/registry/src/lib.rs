@@ -4,8 +4,8 @@
 //! that log with a [`Follower`]. To change it, a broker has a [`Decider`] make records from what it
 //! has read, and appends them on the condition that the log still ends there.
 //!
-//! - An id never names two schemas: the highest id is a record of its own, and a schema that is
-//!   removed leaves its GUID behind.
+//! - An id never names two schemas: the highest id is a record of its own, a schema that is
+//!   removed leaves its GUID behind, and ids are skipped after a loss.
 //! - What a schema refers to stays as long as that schema does.
 //!
 //! Who may do what is not decided here.

@@ -7,7 +7,8 @@
 //! "head"                     {"highest_id":7,"fingerprint":…}
 //! ```
 //!
-//! A schema that has brought its id also has `"is_imported":true`.
+//! A schema that has brought its id also has `"is_imported":true`. From a loss until the registry
+//! has skipped ids, the head also has `"has_lost_ids":true`.
 //! A schema that is removed loses its definition; a version or settings become null. The settings
 //! of the registry have the empty name. The head is the last record of every batch.
 
@@ -69,6 +70,9 @@ pub(crate) struct Head {
     pub(crate) highest_id: u32,
     /// That of all other records that count. It shows a reader that it has missed one.
     pub(crate) fingerprint: u64,
+    /// Whether lost records may have had higher ids, which the registry has yet to skip.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_lost_ids: bool,
 }
 
 /// What records add to a state. Both wrap around, so that a record can be taken out again.

@@ -250,7 +250,10 @@ impl Decider<'_> {
             format: schema.definition.format,
             is_deleted: arrival.is_deleted,
         };
-        let edits = self.addition(subject, number, &schema, arrival)?;
+        let mut edits = self.addition(subject, number, &schema, arrival)?;
+        if self.registry.has_lost_ids && !arrival.is_imported {
+            edits.extend(self.skip()?);
+        }
         self.decide(&edits, (version, schema))
     }
 

@@ -15,6 +15,8 @@ use crate::record::{Key, StoredVersion, Value, Weight, guid_of, guid_with};
 #[derive(Clone, Debug, Default)]
 pub struct Registry {
     pub(crate) highest_id: u32,
+    /// Whether ids above `highest_id` may have been given out, by records that are lost.
+    pub(crate) has_lost_ids: bool,
     pub(crate) last_schema: LastSchema,
     schemas: BTreeMap<u32, Arc<Registered>>,
     /// The ids of the schemas that another registry has accepted.
@@ -42,6 +44,11 @@ pub(crate) struct LastSchema {
 }
 
 impl Registry {
+    /// Makes the registry skip ids, after a loss that its log does not show.
+    pub fn note_lost_ids(&mut self) {
+        self.has_lost_ids = true;
+    }
+
     /// A schema, also if all versions that have it are soft-deleted.
     pub fn schema(&self, id: SchemaId) -> Result<&Arc<Registered>, Missing> {
         self.schema_where(id, |_| true).ok_or(Missing::Schema(id))

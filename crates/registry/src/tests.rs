@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use super::*;
 
 mod failover;
+mod losses;
 mod other_registries;
 
 /// A log, which may be compacted or cut.
@@ -34,11 +35,12 @@ struct Broker {
 }
 
 impl Broker {
-    /// In pieces of two offsets.
+    /// In pieces of two records.
     fn catch_up(&mut self, log: &Log) {
         loop {
             let from = self.follower.next_offset().min(log.end);
-            let to = log.end.min(from + 2);
+            let next_piece = log.records.range(from..).nth(2);
+            let to = next_piece.map_or(log.end, |(offset, _)| *offset);
             for (offset, record) in log.records.range(from..to) {
                 self.follower.take(*offset, record).unwrap();
             }
@@ -436,18 +438,6 @@ fn a_full_registry_refuses_growth_and_lets_itself_be_emptied() {
     assert_eq!(scene.register("t", record("a")), Err(42209));
     scene.delete("s", None, false).unwrap();
     scene.delete("s", None, true).unwrap();
-}
-
-#[test]
-fn the_ids_of_records_that_a_repair_gave_up_are_not_given_again() {
-    let mut scene = Scene::default();
-    scene.register("s", record("a")).unwrap();
-    let kept = scene.log.records.clone();
-    assert_eq!(scene.register("t", record("b")), Ok((1, 2)));
-    (scene.log.records, scene.broker) = (kept, Broker::default());
-    scene.broker.catch_up(&scene.log);
-    assert_eq!(scene.register("u", record("c")), Ok((1, 5)));
-    assert_eq!(scene.register("v", record("d")), Ok((1, 6)));
 }
 
 #[test]

@@ -421,7 +421,7 @@ impl Client {
             self.metrics.failures.inc();
             let waited = self.timeout;
             unavailable(format!(
-                "no answer in {waited:?} (remote.request_timeout_ms)"
+                "no response in {waited:?} (remote.request_timeout_ms)"
             ))
         })
     }

@@ -83,11 +83,11 @@ impl Columns {
     }
 
     /// The row as a JSON object. `None` is an empty cell without quotes.
-    pub fn to_json(&self, cells: &[Option<String>]) -> Result<String, InvalidData> {
+    pub fn to_json(&self, cells: &[Option<&str>]) -> Result<String, InvalidData> {
         let mut members = Vec::new();
         for ((name, accepts), cell) in self.0.iter().zip(cells) {
             // An unknown column is text. Encoding the row decides whether that fits.
-            let converted = convert(cell.as_deref(), accepts.unwrap_or(Accepts::TEXT));
+            let converted = convert(*cell, accepts.unwrap_or(Accepts::TEXT));
             if let Some(json) = converted.map_err(|error| error.in_field(name))? {
                 members.push(format!("{}:{json}", quote(name)));
             }

@@ -1,4 +1,5 @@
-//! The subjects in which a registry notes that it has taken over from a lost one.
+//! The subjects in which a registry notes that it has taken over from a lost one, or has lost
+//! records of its own.
 
 use crate::{Definition, Format};
 

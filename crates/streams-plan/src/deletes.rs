@@ -16,7 +16,7 @@ pub fn first_read_key(topic_id: &str) -> String {
 pub fn expired_deletes_cause(topic: &str, partition: u32) -> String {
     format!(
         "it is behind in {topic}/{partition} by more than that topic's delete.retention.ms, so it \
-         may keep rows that were deleted. The state is right if the topic has had no deletes. \
+         may keep rows that were deleted. The state is correct if the topic has had no deletes. \
          Raise that config above the app's pauses and lag"
     )
 }

@@ -14,9 +14,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::order::Position;
 
+/// The start of the changelog keys of all blocks.
+pub const BLOCKS_PREFIX: &str = "/held/";
+
 /// The start of the changelog keys of an operator's blocks. A decimal number follows.
 pub fn block_prefix(operator: &str) -> String {
-    format!("/held/{operator}/")
+    format!("{BLOCKS_PREFIX}{operator}/")
 }
 
 /// The changelog key of an operator's [`Released`].
@@ -48,7 +51,7 @@ impl<'a> Entry<'a> {
         if let Some(operator) = key.strip_prefix("/released/") {
             return Some(Self::Released { operator });
         }
-        let (operator, number) = key.strip_prefix("/held/")?.rsplit_once('/')?;
+        let (operator, number) = key.strip_prefix(BLOCKS_PREFIX)?.rsplit_once('/')?;
         let number = number.parse().ok()?;
         Some(Self::Block { operator, number })
     }

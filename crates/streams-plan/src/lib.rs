@@ -3,7 +3,8 @@
 //! Tools use this crate to inspect an app without building the stream processor. An app's consumer
 //! group has the app's name. Its plan topic is compacted, has one partition and holds JSON: a
 //! [`Plan`] under [`PLAN_KEY`], a [`TaskReport`] under each [`task_key`], offsets under each
-//! [`first_read_key`], a text under [`HALT_KEY`], and the records of a [`takeover`].
+//! [`first_read_key`], a text under [`HALT_KEY`], the accepted [`losses`], and the records of a
+//! [`takeover`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,6 +16,7 @@ mod deletes;
 pub mod envelope;
 mod halt;
 pub mod held;
+pub mod losses;
 pub mod order;
 mod past;
 pub mod pattern;
@@ -71,6 +73,12 @@ pub mod topics {
     /// Events that are repartitioned for a step.
     pub fn moved(app: &str, step: &str) -> String {
         format!("{app}-{step}-moved")
+    }
+
+    /// The start of the names of all topics that the backfills of an app have. No other topic of
+    /// the app begins so, because the names of operators have no dot.
+    pub fn backfill_prefix(app: &str) -> String {
+        format!("{app}-backfill.")
     }
 
     /// How far the app has written an output topic, as [`super::OutputWatermarks`] in JSON.
@@ -511,7 +519,7 @@ impl fmt::Display for HoldReason {
         match self {
             Self::Oldest => f.write_str("its watermark is the lowest"),
             Self::Unconfirmed => {
-                f.write_str("its leader does not answer, or a transaction is open in it")
+                f.write_str("its leader does not respond, or a transaction is open in it")
             }
             Self::NoRecentEvents => f.write_str("it is quiet and has had no recent event"),
             Self::Upstream { task } => write!(f, "it waits for task {task} of the stage before"),

@@ -100,6 +100,18 @@ pub enum SubjectStrategy {
 }
 
 impl TopicConfig {
+    /// Whether `highwater import` owns the topic, as it does until the copy is promoted. The owner
+    /// is then `_mirror`, or `_mirror:APP` if an app gets the topic at the promotion.
+    pub fn is_mirrored(&self) -> bool {
+        let owner = self.owner.as_deref().unwrap_or_default();
+        owner == "_mirror" || owner.starts_with("_mirror:")
+    }
+
+    /// Whether an app owns the topic, or will own it once its copy is promoted.
+    pub fn belongs_to_app(&self) -> bool {
+        self.owner.as_ref().is_some_and(|owner| owner != "_mirror")
+    }
+
     /// Whether batches are acknowledged from memory. Syncing them all keeps any bound on flushes.
     pub fn caches_writes(&self) -> bool {
         self.write_caching && self.flush_messages == NEVER && self.flush_ms == NEVER

@@ -2,6 +2,8 @@
 //! bounds, defaults and meaning.
 
 pub mod group;
+#[cfg(test)]
+mod reference;
 mod table;
 mod tiering;
 mod value;

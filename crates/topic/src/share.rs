@@ -49,7 +49,7 @@ pub struct ShareConfig {
 }
 
 impl ShareConfig {
-    /// Where a new queue begins. A group that was founded over gRPC is *native*.
+    /// Where a new queue begins. A group that was created over gRPC is *native*.
     pub fn start(&self, is_native: bool) -> OffsetReset {
         self.offset_reset.unwrap_or(match is_native {
             true => OffsetReset::Earliest,

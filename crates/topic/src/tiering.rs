@@ -51,10 +51,11 @@ impl TopicConfig {
         self.tiering.is_uploaded(by_default) && !self.cleanup.compact
     }
 
-    /// Whether points have its records. Unless it says otherwise, they have those of a topic with
-    /// an owner: an app's state must fit the offsets of its group.
+    /// Whether points have its records. Unless it says otherwise, they have those of an app's
+    /// topic: its state must fit the offsets of its group.
     pub fn is_backed_up(&self, by_default: bool) -> bool {
-        self.tiering.is_uploaded(by_default || self.owner.is_some())
+        self.tiering
+            .is_uploaded(by_default || self.belongs_to_app())
     }
 
     /// The [local](Self::local) limits, if uploaded records beyond them are deleted instead of

@@ -19,6 +19,7 @@ use crate::clients::{Clients, User};
 use crate::error::Error;
 use crate::memory::{Memory, Paid};
 use crate::parameters::Parameters;
+use crate::records::ReadAhead;
 use crate::routes::{Action, Route, Work};
 use crate::sessions::{Sessions, Visitor};
 use crate::shares::{Share, Shares};
@@ -33,6 +34,7 @@ const DEADLINE: Duration = Duration::from_secs(45);
 pub(crate) struct Api {
     pub(crate) sources: Sources,
     pub(crate) parser: RefCell<Parser>,
+    pub(crate) read_ahead: ReadAhead,
     shares: Shares,
     sessions: Sessions,
     clients: Clients,
@@ -54,6 +56,7 @@ impl Api {
         let web = &sources.config.server.web;
         Self {
             parser: RefCell::default(),
+            read_ahead: ReadAhead::default(),
             shares: Shares::new(web, sources.budget.clone()),
             sessions: Sessions::default(),
             clients: Clients::new(sources.relay.clone(), web.max_logins),
@@ -73,6 +76,7 @@ impl Api {
     /// Drops what has been idle for long.
     pub(crate) fn sweep(&self) {
         self.clients.sweep();
+        self.read_ahead.sweep();
         self.shares.sweep();
         let idle = Duration::from_millis(self.config().session_idle_ms.into());
         self.sessions.sweep(idle);
@@ -240,7 +244,7 @@ fn paid_for(memory: &Memory, document: Document, is_query: bool) -> Result<Answe
 
 async fn in_time(acting: impl Future<Output = Result<Answer, Error>>) -> Result<Answer, Error> {
     timeout(DEADLINE, acting).await.map_err(|_| {
-        let message = format!("no answer within {} s", DEADLINE.as_secs());
+        let message = format!("no response within {} s", DEADLINE.as_secs());
         Error::new(Reason::RequestTimedOut, message)
     })?
 }

@@ -15,6 +15,7 @@ use hyper_util::rt::TokioIo;
 use tokio::sync::{Mutex, OnceCell};
 
 use crate::error::Error;
+use crate::own_broker::OwnBroker;
 
 /// The name under which `cluster clients` lists them, and quotas find them.
 const CLIENT_ID: &str = "highwater-web";
@@ -140,12 +141,22 @@ impl Clients {
             Error::new(Reason::BrokerNotAvailable, message)
         })?;
         let (relay, client) = (self.relay.clone(), client.clone());
-        let connector = tower::service_fn(move |address: Uri| {
+        let own_broker = Arc::new(OwnBroker::new(address.clone()));
+        let builder = Client::builder()
+            .client_id(CLIENT_ID)
+            .request_timeout(REQUEST_TIMEOUT)
+            .shortcut(Arc::<OwnBroker>::clone(&own_broker));
+        let builder = builder.connector(tower::service_fn(move |address: Uri| {
             let (relay, client) = (relay.clone(), client.clone());
-            async move { relay.connect(&address, client).await.map(TokioIo::new) }
-        });
-        let builder = Client::builder().connector(connector).client_id(CLIENT_ID);
-        let builder = builder.request_timeout(REQUEST_TIMEOUT);
+            let own_broker = Arc::clone(&own_broker);
+            async move {
+                let (stream, direct_calls) = relay.connect(&address, client).await?;
+                if let Some(calls) = direct_calls {
+                    own_broker.add_connection(calls);
+                }
+                Ok::<_, std::io::Error>(TokioIo::new(stream))
+            }
+        }));
         Ok(Rc::new(User {
             client: builder.connect(&address).await?,
             address,

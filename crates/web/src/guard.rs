@@ -48,8 +48,8 @@ pub(crate) fn check(config: &Config, request: &Parts) -> Result<(), Error> {
     // A foreign name that resolves to this machine would make its page count as ours.
     if !config.auth.requires_login() && !host.is_none_or(|host| is_own_host(config, host)) {
         return Err(refusal(
-            "this broker does not answer to that host name: use its IP address, or add the name to \
-             server.web.hosts",
+            "this broker does not respond to that host name: use its IP address, or add the name \
+             to server.web.hosts",
         ));
     }
     // A browser shows its certificate for any page, also for one that came without TLS.

@@ -17,6 +17,7 @@ mod commands;
 mod error;
 mod guard;
 mod memory;
+mod own_broker;
 mod parameters;
 mod readers;
 mod records;

@@ -6,6 +6,7 @@ mod feed;
 mod filter;
 mod produce;
 mod read;
+mod read_ahead;
 mod scan;
 mod statistics;
 mod tail;
@@ -14,7 +15,7 @@ use std::io::Write as _;
 
 use highwater_client::schemas::Part;
 use highwater_client::{
-    Admin, ConsumedRecord, ConsumerBuilder, Header, Isolation, StartOffset, TopicId,
+    Admin, Bounds, ConsumedRecord, ConsumerBuilder, Header, Isolation, StartOffset, TopicId,
 };
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions::{self, Position};
@@ -23,6 +24,7 @@ use highwater_formats::{Record, json_record};
 use jiff::Timestamp;
 pub(crate) use produce::produce;
 pub(crate) use read::read;
+pub(crate) use read_ahead::ReadAhead;
 pub(crate) use scan::no_turn;
 use serde_json::json;
 pub(crate) use statistics::{histogram, keys};
@@ -43,9 +45,10 @@ async fn find_start(
     admin: &Admin,
     topic: &str,
     partition: u32,
+    bounds: Bounds,
     from: OffsetSpec,
 ) -> Result<Position, highwater_client::Error> {
-    let mut position = positions::find_one(admin, topic, partition, from).await?;
+    let mut position = positions::find_within(admin, topic, partition, bounds, from).await?;
     if position.offset > position.held.end {
         let admin = admin.isolation(Isolation::Uncommitted);
         let end = admin.find_offset(topic, partition, StartOffset::Latest);
@@ -135,6 +138,10 @@ fn write(record: &ConsumedRecord, decoded: Decoded, out: &mut Vec<u8>) {
         headers: &headers,
         timestamp_ms: record.timestamp_ms,
     };
+    let parts = [record.key, record.value].into_iter().flatten();
+    let bytes: usize = parts.map(<[u8]>::len).sum();
+    // Usually enough for the other fields and for escapes, so that the line is allocated once.
+    out.reserve(bytes + bytes / 4 + record.topic.len() + 128);
     json_record::write(&record, out);
     for (part, by) in Part::ALL.into_iter().zip(decoded) {
         if let Some(DecodedBy { schema, message }) = by {

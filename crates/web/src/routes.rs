@@ -190,7 +190,7 @@ impl Route {
             Some(_) => !given.is_empty(),
             None => own == given,
         };
-        own.clone().count() == given.clone().count() && own.zip(given).all(fits)
+        own.clone().zip(given.clone()).all(fits) && own.count() == given.count()
     }
 
     fn parts(&self) -> (&'static str, &'static str) {

@@ -149,7 +149,8 @@ impl Sessions {
     pub(crate) fn open(&self, sources: &Sources, visitor: &Visitor) -> Result<Document, Error> {
         let Some(session) = &visitor.session else {
             return Err(Error::invalid(
-                "a session needs a login: send a password or a token, if the broker has logins",
+                "a session needs a login: send a password or a token, if the broker has \
+                 authentication",
             ));
         };
         let mut all = self.0.borrow_mut();

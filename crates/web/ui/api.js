@@ -119,7 +119,7 @@ async function send(method, address, options = {}) {
   const token = sessionStorage.getItem(TOKEN);
   const headers = { ...(token && { authorization: `Bearer ${token}` }), ...options.headers };
   const answer = await fetch(address, { ...options, method, headers }).catch(() => {
-    throw new Failure(0, { message: "the broker does not answer", no_effect: method === "GET" });
+    throw new Failure(0, { message: "the broker does not respond", no_effect: method === "GET" });
   });
   if (answer.ok) return answer;
   if (answer.status === 401 && !options.headers?.authorization) {

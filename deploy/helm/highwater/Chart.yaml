@@ -1,6 +1,6 @@
 apiVersion: v2
 name: highwater
-description: An event broker that serves gRPC and Kafka's protocol
+description: An event broker that serves gRPC and the Kafka protocol
 type: application
 version: "0.2.0"
 appVersion: "0.2.0"

@@ -33,7 +33,7 @@ pub struct GroupDescription {
     pub id: String,
     /// Whether it has offsets or queues.
     pub kind: GroupKind,
-    /// Whether it is a share group that was founded over gRPC. Unless its configs say otherwise,
+    /// Whether it is a share group that was created over gRPC. Unless its configs say otherwise,
     /// the queues of such a group begin at the first record and leave out uncommitted ones; those
     /// of others begin at the end and deliver all.
     pub is_native: bool,

@@ -7,6 +7,7 @@ use super::{
     CompactionStatus, CopyProgress, GroupKind, GroupSummary, HealthState, MemberDescription,
     PartitionSet, ReplicaDescription, TransactionDescription,
 };
+use crate::loss::Losses;
 use crate::wire::Wire;
 use crate::{ApiError, Offset, TopicPartition};
 
@@ -86,6 +87,19 @@ impl Serialize for TransactionDescription {
 
 pub(super) fn message<S: Serializer>(error: &Option<ApiError>, json: S) -> Result<S::Ok, S::Error> {
     error.as_ref().map(|error| &error.message).serialize(json)
+}
+
+/// Each loss as its first skipped offset, and the offset at which the partition continued.
+pub(super) fn losses<S: Serializer>(losses: &Losses, json: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Skipped {
+        start_offset: u64,
+        end_offset: u64,
+    }
+    json.collect_seq(losses.iter().map(|loss| Skipped {
+        start_offset: loss.offsets.start,
+        end_offset: loss.offsets.end,
+    }))
 }
 
 fn compaction_of(replica: &Option<ReplicaDescription>) -> Option<&CompactionStatus> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Finding;
+use crate::loss::Losses;
 use crate::wire::{Wire, enumerations, records};
 use crate::{ApiError, Offset, TopicId, v1};
 
@@ -78,6 +79,16 @@ pub struct PartitionDescription {
     /// What object storage holds of it, if anything.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub remote: Option<RemoteDescription>,
+    /// The offsets that it has skipped because their records may be lost.
+    #[cfg_attr(
+        feature = "serde",
+        serde(
+            rename = "skipped",
+            serialize_with = "super::json::losses",
+            skip_serializing_if = "Losses::is_empty"
+        )
+    )]
+    pub losses: Losses,
 }
 
 /// What object storage holds of a partition.
@@ -172,7 +183,7 @@ pub struct DamagedRange {
 
 impl TopicDescription {
     /// Number of records that the partitions hold together. It is a difference of offsets, so
-    /// records that were aborted or compacted count too.
+    /// records that were aborted or compacted count too. Offsets that a loss has skipped do not.
     #[must_use]
     pub fn records(&self) -> u64 {
         let partitions = self.partitions.iter();
@@ -191,7 +202,7 @@ impl PartitionDescription {
     /// Number of records that it holds, as in [`TopicDescription::records`].
     #[must_use]
     pub fn records(&self) -> u64 {
-        self.end.0.saturating_sub(self.start.0)
+        self.losses.records_in(self.start.0..self.end.0)
     }
 
     /// The offset after the last record that a consumer gets. A group's lag counts up to here.
@@ -219,7 +230,7 @@ records! {
     PartitionDescription as v1::PartitionDescription {
         partition, leader: leader_broker_id, leader_epoch, replicas: replica_broker_ids,
         in_sync_replicas: in_sync_broker_ids, start: log_start_offset, end: high_watermark,
-        trailing_gap_start: end_of_records, log_bytes, error, replica, remote
+        trailing_gap_start: end_of_records, log_bytes, error, replica, remote, losses
     }
     RemoteDescription as v1::RemoteDescription {
         end: end_offset, bytes, local_start: local_start_offset

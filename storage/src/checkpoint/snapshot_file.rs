@@ -74,7 +74,7 @@ pub(crate) fn load_snapshot(fs: &dyn Fs, log: LogId, applied: &Applied) -> Resul
     match read_checked(fs, &spare_of(&path), bytes, crc) {
         Err(of_spare) if !of_spare.is_retriable() => Err(error),
         read => {
-            read.inspect(|_| tracing::warn!(%error, "a snapshot is damaged; its spare is used"))
+            read.inspect(|_| tracing::warn!(%error, "a snapshot is corrupt; its spare is used"))
         }
     }
 }

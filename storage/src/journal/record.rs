@@ -78,7 +78,7 @@ pub(crate) enum Record {
         position: u64,
         frames: Bytes,
     },
-    /// The log starts anew after a snapshot: what it held before is gone.
+    /// The log restarts after a snapshot: what it held before is gone.
     SnapshotInstalled {
         log: LogId,
         applied: AppliedState,

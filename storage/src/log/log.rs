@@ -352,7 +352,7 @@ impl Log {
         self.shared.show(View {
             segments,
             holes,
-            lost_tail: self.lost_tail,
+            lost_tail: self.lost_tail(),
             cleaned: self.cleaned,
             next_offset: self.next_offset,
         });

@@ -1,11 +1,11 @@
-//! What a `write.caching` log may have lost with the page cache.
+//! What a log may have lost at its end: with the page cache, or in a repair or a recovery.
 //!
-//! The log continues with its intact frames. Which offsets it may have given out is known without
-//! a sync for each append: the opening of a segment is journaled, and the segment *reserves* one
-//! offset for each byte of its file. Frames that go beyond the reservation are journaled.
+//! A `write.caching` log continues with its intact frames. Which offsets it may have given out is
+//! known without a sync for each append: the opening of a segment is journaled, and the segment
+//! *reserves* one offset for each byte of its file. Frames that go beyond that are journaled.
 //!
-//! A checkpoint holds a lost tail as damage: an unknown tail, and a hole at index 0 with the
-//! offsets. A version that knows no lost tails drops that hole and refuses to write to the log.
+//! A checkpoint holds a lost tail as damage: an unknown tail, and a hole that ends at index 0. The
+//! hole has the offsets, and the [`TailKind`] as its first index.
 
 use std::sync::Arc;
 
@@ -26,16 +26,59 @@ const NO_INDEX: RaftIndex = RaftIndex(0);
 pub struct LostTail {
     /// The offset after the last intact record.
     pub from_offset: Offset,
-    /// No offset from here on was given out.
+    /// If the tail is bounded, no offset from here on was given out.
     pub to_offset: Offset,
+    /// What is known of it.
+    pub kind: TailKind,
 }
 
+/// What is known of a lost tail. A later kind includes the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TailKind {
+    /// The end of the log is intact, but a repair has given up earlier records, and readers have
+    /// not been told. See [`Log::untold_loss`].
+    Intact,
+    /// It ends at `to_offset`.
+    Bounded,
+    /// Its end is unknown.
+    Unbounded,
+    /// Other replicas count on what is lost, so the log must not take part in its group again.
+    OutOfGroup,
+}
+
+/// The kinds, by the number that a checkpoint stores.
+const STORED_KINDS: [TailKind; 4] = [
+    TailKind::Bounded,
+    TailKind::Unbounded,
+    TailKind::OutOfGroup,
+    TailKind::Intact,
+];
+
 impl LostTail {
+    /// A tail of unknown length that begins at `from_offset`.
+    pub fn of_unknown_length(from_offset: Offset) -> Self {
+        Self {
+            from_offset,
+            to_offset: from_offset,
+            kind: TailKind::Unbounded,
+        }
+    }
+
+    /// A tail that only makes the log skip `offset`.
+    pub fn of_one_offset(offset: Offset) -> Self {
+        Self {
+            from_offset: offset,
+            to_offset: offset.plus(1),
+            kind: TailKind::Bounded,
+        }
+    }
+
     /// What may be lost after both losses.
     pub(crate) fn and(self, other: Self) -> Self {
         Self {
             from_offset: self.from_offset.min(other.from_offset),
             to_offset: self.to_offset.max(other.to_offset),
+            kind: self.kind.max(other.kind),
         }
     }
 
@@ -47,8 +90,9 @@ impl LostTail {
             hard_state_in_doubt: false,
             reason: REASON.to_owned(),
         });
+        let kind = STORED_KINDS.iter().position(|kind| *kind == self.kind);
         let hole = MissingFrames {
-            from: NO_INDEX,
+            from: RaftIndex(kind.expect("every kind has a number") as u64),
             to: NO_INDEX,
             from_offset: self.from_offset,
             to_offset: self.to_offset,
@@ -71,9 +115,13 @@ impl LostTail {
             .filter(|hole| Self::is_stored_as(hole))?;
         let hole = damage.missing.remove(0);
         stored.take_if(|damage| damage.reason == REASON);
+        let kind = usize::try_from(hole.from.0)
+            .ok()
+            .and_then(|at| STORED_KINDS.get(at));
         Some(Self {
             from_offset: hole.from_offset,
             to_offset: hole.to_offset,
+            kind: kind.copied().unwrap_or(TailKind::OutOfGroup),
         })
     }
 }
@@ -86,21 +134,34 @@ impl SegmentSpec {
 }
 
 impl Log {
-    /// What the log may have lost with the page cache. It stays, also over restarts, until
+    /// What the log may have lost at its end. It stays, also over restarts, until
     /// [`Log::forget_lost_tail`]. The log takes frames meanwhile.
     pub fn lost_tail(&self) -> Option<LostTail> {
-        self.lost_tail
+        self.lost_tail.filter(|lost| lost.kind != TailKind::Intact)
     }
 
-    /// Notes that a log without offsets may have lost frames at its end. The next checkpoint makes
-    /// that durable.
-    pub fn note_lost_events(&mut self) {
-        self.lost_tail.get_or_insert(LostTail {
-            from_offset: self.next_offset,
-            to_offset: self.next_offset,
-        });
+    /// Where the log ended when a repair gave up records before its end, if readers have not been
+    /// told of that since. It stays until [`Log::forget_lost_tail`].
+    pub fn untold_loss(&self) -> Option<Offset> {
+        let lost = self.lost_tail.filter(|lost| lost.kind == TailKind::Intact);
+        lost.map(|lost| lost.from_offset)
+    }
+
+    /// Adds to what the log may have lost. The next checkpoint makes that durable.
+    pub fn note_lost_tail(&mut self, lost: LostTail) {
+        self.lost_tail = Some(self.lost_tail.map_or(lost, |earlier| earlier.and(lost)));
         self.shared.note_change();
         self.show();
+    }
+
+    /// Notes that the lost tail, if there is one, has given out no offset from `to_offset` on.
+    pub fn bound_lost_tail(&mut self, to_offset: Offset) {
+        if let Some(lost) = &mut self.lost_tail {
+            lost.to_offset = to_offset;
+            lost.kind = TailKind::Bounded;
+            self.shared.note_change();
+            self.show();
+        }
     }
 
     /// Notes that the lost frames are back, or that their offsets were skipped. The next checkpoint
@@ -144,12 +205,13 @@ mod tests {
         let lost = LostTail {
             from_offset: Offset(5),
             to_offset: Offset(9),
+            kind: TailKind::OutOfGroup,
         };
         let damage = Damage {
             missing: vec![],
             unknown_tail: false,
             hard_state_in_doubt: true,
-            reason: "a group of the journal is damaged".to_owned(),
+            reason: "a group of the journal is corrupt".to_owned(),
         };
         for damage in [None, Some(damage)] {
             let mut stored = Some(lost.stored_with(damage.clone()));

@@ -38,7 +38,7 @@ pub(crate) use head::{Head, take_frame};
 pub use install::MAX_SNAPSHOT_BYTES;
 pub use log::Log;
 pub(crate) use log::{LogParts, Sealed};
-pub use lost_tail::LostTail;
+pub use lost_tail::{LostTail, TailKind};
 pub use next_file::{FileOrder, Preparation};
 pub(crate) use next_file::{NextFile, NextFiles};
 pub use range_repair::RangeRepair;

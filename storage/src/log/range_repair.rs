@@ -64,7 +64,7 @@ impl LogReader {
     /// that is not sealed; those of the disk.
     pub fn begin_repair(&self, range: &DamagedRange) -> Result<Option<RangeRepair>> {
         if matches!(range.kind, DamageKind::Gap | DamageKind::Refilled) {
-            return Err(Error::invalid("they are in no damaged file"));
+            return Err(Error::invalid("they are in no corrupt file"));
         }
         let view = self.shared.view();
         let mut segments = view.segments.iter();

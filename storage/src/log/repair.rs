@@ -15,9 +15,6 @@ use crate::{Offset, RaftIndex, Term};
 /// How far the term is raised where votes may be lost: no replica goes through that many elections
 /// between two checkpoints.
 const TERMS_LOST_AT_MOST: u64 = 1024;
-/// How many checkpoint intervals the journal holds: writes wait after two, and it is kept for two
-/// checkpoints.
-const INTERVALS_LOST_AT_MOST: u64 = 4;
 
 impl Log {
     /// Reads the whole log and returns the missing or corrupt frames.
@@ -87,9 +84,8 @@ impl Log {
             (self.next_index, self.next_offset) = (hole.to, hole.to_offset);
         }
         let has_unknown_tail = damage.as_ref().is_some_and(|damage| damage.unknown_tail);
-        // A log of events has no offsets, and must get none.
-        if has_unknown_tail && self.next_offset > Offset(0) {
-            self.give_up_tail();
+        if has_unknown_tail {
+            self.note_lost_tail(LostTail::of_unknown_length(self.next_offset));
         }
         let is_behind_frames = has_unknown_tail && self.hard_state.term < self.last_term();
         if is_behind_frames || damage.is_some_and(|damage| damage.hard_state_in_doubt) {
@@ -190,21 +186,8 @@ impl Log {
         };
         self.hard_state.commit = self.hard_state.commit.min(first.previous());
         self.truncate_suffix(&mut self.directory.journal.turn(), first)?;
-        if self.next_offset > Offset(0) {
-            self.give_up_tail();
-        }
+        self.note_lost_tail(LostTail::of_unknown_length(self.next_offset));
         Ok(())
-    }
-
-    /// Has the next leader skip the offsets that unknown frames may have had, one for each byte.
-    fn give_up_tail(&mut self) {
-        let interval_bytes = self.directory.config.checkpoint_interval_bytes;
-        let offsets = interval_bytes.saturating_mul(INTERVALS_LOST_AT_MOST);
-        let lost = LostTail {
-            from_offset: self.next_offset,
-            to_offset: (self.next_offset).plus(u32::try_from(offsets).unwrap_or(u32::MAX)),
-        };
-        self.lost_tail = Some(self.lost_tail.map_or(lost, |earlier| earlier.and(lost)));
     }
 
     /// The holes between segments. Those inside of one are found by reading it.

@@ -160,7 +160,7 @@ impl LogShared {
         let range = DamagedRange::new(MissingFrames::from(*hole), kind, reason);
         let reason = range.reason.to_string();
         if self.damage.add(range) {
-            tracing::error!(log = %self.id, reason, "stored data is damaged");
+            tracing::error!(log = %self.id, reason, "stored data is corrupt");
             self.note_change();
         }
     }

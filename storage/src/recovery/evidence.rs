@@ -8,7 +8,7 @@
 use super::build::Build;
 use super::replay::{Chain, LogReplay, SegmentReplay};
 use crate::checkpoint::NO_LIMIT;
-use crate::log::{Damage, LostTail, MissingFrames};
+use crate::log::{Damage, LostTail, MissingFrames, TailKind};
 use crate::run_mark::LastRun;
 use crate::{Offset, RaftIndex};
 
@@ -92,6 +92,7 @@ impl Evidence {
         Some(LostTail {
             from_offset: build.next_offset,
             to_offset: until.max(build.next_offset),
+            kind: TailKind::Bounded,
         })
     }
 
@@ -151,7 +152,7 @@ impl Evidence {
             damage.unknown_tail |= build.is_tail_in_doubt;
             damage.hard_state_in_doubt |= replay.last_hard_state_group < group;
             if damage.unknown_tail || damage.hard_state_in_doubt {
-                reasons.push(format!("group {group} of the journal is damaged"));
+                reasons.push(format!("group {group} of the journal is corrupt"));
             }
         }
         if replay.has_strays && !self.is_torn {

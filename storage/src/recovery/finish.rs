@@ -96,7 +96,7 @@ impl Restored {
             logs,
             unknown_directories: vec![],
             quarantined_files: vec![],
-            damage: damaged_group.map(|group| format!("group {group} of the journal is damaged")),
+            damage: damaged_group.map(|group| format!("group {group} of the journal is corrupt")),
         };
         let lost_something = damaged_group.is_some() || fell_back;
         recovered.settle(&deleted, lost_something)

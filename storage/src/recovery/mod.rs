@@ -170,7 +170,7 @@ impl Loaded {
                 Err(error @ Error::Corrupt { .. }) => {
                     tracing::warn!(
                         %error,
-                        "a checkpoint is damaged; the one before it is used if there is one"
+                        "a checkpoint is corrupt; the one before it is used if there is one"
                     );
                     first_error.get_or_insert(error);
                     if !numbers.is_empty() {
@@ -267,7 +267,7 @@ impl Loaded {
         if let Some(group) = damaged_group {
             tracing::error!(
                 group,
-                "the journal is damaged: synced write groups are missing"
+                "the journal is corrupt: synced write groups are missing"
             );
         }
         let evidence = Evidence {
@@ -330,7 +330,7 @@ impl Replayed {
                 tracing::error!(
                     log = %rebuilt.replay.log,
                     reason = %damage.reason,
-                    "a log is damaged"
+                    "a log is corrupt"
                 );
             }
         }

@@ -33,7 +33,7 @@ const SEGMENT_SUFFIX: &str = ".segment";
 /// Marks a directory without a log that may hold one whose creation is lost.
 const MARK: &str = "unclaimed";
 const MARK_TEXT: &[u8] =
-    b"The journal was damaged when this directory was found, and nothing is left that says whose \
+    b"The journal was corrupt when this directory was found, and nothing is left that says whose \
         it is.\n";
 
 /// The paths that the checkpoint and journal reference.

@@ -11,7 +11,7 @@ pub(crate) enum Error {
     Io(#[from] fs::Error),
     /// Written frames are missing or corrupt. The segment's other frames may be intact.
     #[error(
-        "indexes {} to {} (offsets {} to {}) are damaged: {reason}",
+        "indexes {} to {} (offsets {} to {}) are corrupt: {reason}",
         hole.from,
         hole.to,
         hole.from_offset,

@@ -313,7 +313,7 @@ impl Segment {
             tracing::warn!(
                 path = %path.display(),
                 log = %self.log,
-                "the header block of a segment is damaged"
+                "the header block of a segment is corrupt"
             );
         }
         Ok(())

@@ -130,7 +130,7 @@ impl Drop for Replacement {
         match self.files.fs().remove_file(&self.path) {
             // It is not found after the rename. Otherwise the next start removes it.
             Err(error) if !error.is_not_found() => {
-                tracing::warn!(%error, "the copy of a damaged segment could not be removed");
+                tracing::warn!(%error, "the copy of a corrupt segment could not be removed");
             }
             _ => {}
         }

@@ -61,7 +61,7 @@ impl History {
         let mut stopped = self.stop()?;
         self.crash_some_starts(&mut stopped)?;
         if self.random.random_ratio(1, 4) {
-            self.tell("the newest checkpoint is damaged");
+            self.tell("the newest checkpoint is corrupt");
             stopped.disk = without_newest_checkpoint(&stopped.disk);
             self.workload.model.distrust_checkpoints();
             self.crash_some_starts(&mut stopped)?;

@@ -369,12 +369,15 @@ fn check_reported(log: &Log, intact: &Log, findings: &[&Finding]) {
     assert!(is_same || now.term > before.term, "the vote is forgotten");
 }
 
-/// No offset is given again, unless the log knows of none.
+/// No offset is given again: the log has it, or has a lost tail that covers it.
 fn check_offsets(log: &Log, written: &Written) {
-    let skipped = log.lost_tail().map(|lost| lost.to_offset);
+    let skipped = log.lost_tail().map(|lost| match lost.kind {
+        highwater_storage::TailKind::Bounded => lost.to_offset,
+        _ => Offset(u64::MAX),
+    });
     let next = log.next_offset().max(skipped.unwrap_or_default());
     assert!(
-        next >= written.next_offset || next == Offset(0),
+        next >= written.next_offset,
         "offsets {next} to {} are given again",
         written.next_offset
     );

@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use highwater_client::{Offset, OffsetCommit, Producer, Transaction, TransactionalProducer};
+use highwater_client::{
+    Offset, OffsetCommit, Producer, TopicPartition, Transaction, TransactionalProducer,
+};
 use highwater_streams_plan::topics;
 
 use super::session::Session;
 use super::written_topics::create_chosen;
-use super::{Delivery, partition_of, set_aside, young_tables};
+use super::{Delivery, losses, partition_of, set_aside, young_tables};
 use crate::error::Result;
 use crate::state::Landmark;
 use crate::task::{Batch, Commit, TaskId};
@@ -58,6 +60,7 @@ impl Committer {
         young_tables::check_before_commit(&self.session, commits).await?;
         let started = Instant::now();
         let (mut early, mut batches, mut offsets) = (Vec::new(), Vec::new(), Vec::new());
+        let mut reached = read_offsets(&self.session, commits);
         for (task, commit) in commits {
             for batch in &commit.output {
                 self.create_if_needed(&batch.topic).await?;
@@ -82,7 +85,7 @@ impl Committer {
         }
         if let Some(producer) = &self.plain {
             // An offset must not be committed before the results of its record are stored.
-            acknowledged(send(Target::Producer(producer), early).await?).await?;
+            acknowledged(send(Target::Producer(producer), early).await?, &mut reached).await?;
         }
         let instance = &self.session.instance;
         let mut transaction = self.lane.transaction().await?;
@@ -91,8 +94,13 @@ impl Committer {
             Some(backfill) => backfill.offsets.send(&transaction, offsets).await?,
             None => transaction.commit_offsets(&instance.settings.name, offsets),
         }
+        let state_offsets = acknowledged(sent, &mut reached).await;
+        // After a failed batch the commit aborts, and its error says whether to try again.
+        if state_offsets.is_ok() {
+            losses::check_before_commit(&self.session, reached).await?;
+        }
         transaction.commit().await?;
-        let state_offsets = acknowledged(sent).await?;
+        let state_offsets = state_offsets?;
         let totals = &mut instance.board().totals;
         totals.commits += 1;
         totals.commit_time += started.elapsed();
@@ -119,8 +127,31 @@ impl Committer {
     }
 }
 
-/// A batch on its way: the task whose state it holds, if any, and the number of its records.
-type Sent = (Option<TaskId>, u32, highwater_client::Delivery);
+/// The offset that commits have reached in each partition.
+type Reached = BTreeMap<TopicPartition, u64>;
+
+/// The partitions that the tasks have read, among them their changelogs.
+fn read_offsets(session: &Session, commits: &[(TaskId, Commit)]) -> Reached {
+    let mut reached = Reached::new();
+    for (task, commit) in commits {
+        if let Some(changelog) = session.plan().state_topic(task.stage) {
+            reached.insert(partition_of(&changelog, task.partition), 0);
+        }
+        for (topic, progress) in &commit.progress {
+            reached.insert(partition_of(topic, task.partition), progress.offset);
+        }
+    }
+    reached
+}
+
+/// A batch on its way.
+struct Sent {
+    /// The task whose state it holds, if any.
+    task: Option<TaskId>,
+    to: TopicPartition,
+    count: u32,
+    delivery: highwater_client::Delivery,
+}
 
 async fn send(target: Target<'_>, batches: Vec<(Option<TaskId>, Batch)>) -> Result<Vec<Sent>> {
     let mut sent = Vec::new();
@@ -138,22 +169,29 @@ async fn send(target: Target<'_>, batches: Vec<(Option<TaskId>, Batch)>) -> Resu
             Target::Transaction(open) => open.send_batch(&topic, partition, records).await?,
             Target::Producer(producer) => producer.send_batch(&topic, partition, records).await?,
         };
-        sent.push((task, count, delivery));
+        sent.push(Sent {
+            task,
+            to: TopicPartition { topic, partition },
+            count,
+            delivery,
+        });
     }
     Ok(sent)
 }
 
-/// An unknown offset is left out. The store then reads those records once more, which is harmless.
-async fn acknowledged(sent: Vec<Sent>) -> Result<StateOffsets> {
+/// Adds the written partitions to `reached`. An unknown offset is left out of the result. The store
+/// then reads those records once more, which is harmless.
+async fn acknowledged(sent: Vec<Sent>, reached: &mut Reached) -> Result<StateOffsets> {
     let mut offsets = StateOffsets::new();
-    for (task, count, delivery) in sent {
-        let first = delivery.await?;
+    for batch in sent {
+        let first = batch.delivery.await?;
         // The records of a state log's batch have one timestamp.
         let last = first.known_offset().map(|offset| Landmark {
-            offset: offset + u64::from(count.saturating_sub(1)),
+            offset: offset + u64::from(batch.count.saturating_sub(1)),
             timestamp_ms: first.timestamp_ms,
         });
-        offsets.extend(task.zip(last));
+        reached.insert(batch.to, last.map_or(0, |last| last.offset));
+        offsets.extend(batch.task.zip(last));
     }
     Ok(offsets)
 }

@@ -8,6 +8,7 @@ use highwater_streams_plan::{self as stored, topics};
 
 use super::backfill::BackfillRun;
 use super::expired_deletes::FirstReads;
+use super::losses::KnownLosses;
 use super::young_tables::UnreadTable;
 use super::{Instance, published, retries};
 use crate::error::Result;
@@ -23,6 +24,7 @@ pub(super) struct Deployment {
     pub(super) topics: Catalog,
     /// Those of them that the program does not name, but has found.
     found: BTreeSet<String>,
+    pub(super) losses: Arc<KnownLosses>,
     pub(super) first_reads: FirstReads,
     /// The tables of lookups that may yet turn out to be younger than their events.
     pub(super) unread_tables: Vec<UnreadTable>,
@@ -38,6 +40,7 @@ impl Deployment {
         stored: stored::Plan,
         mut written: Catalog,
         existing: &Catalog,
+        losses: Arc<KnownLosses>,
     ) -> Self {
         let found = found_topics(instance, &plan, existing);
         written.extend(found.iter().map(|name| (name.clone(), existing[name])));
@@ -46,6 +49,7 @@ impl Deployment {
             stored,
             topics: written,
             found,
+            losses,
             first_reads: FirstReads::new(),
             unread_tables: Vec::new(),
             backfill: None,

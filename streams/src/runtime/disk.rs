@@ -470,8 +470,8 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
             }
         }
         Ok(Err(fjall::Error::Poisoned)) => {
-            "its files could not be merged. One is damaged, or the disk lacks room for eight times \
-             the state"
+            "its files could not be merged. One is corrupt, or the disk lacks space for eight \
+             times the state"
                 .to_owned()
         }
         Ok(Err(error)) => format!("one of its files cannot be read ({error:?})"),
@@ -479,7 +479,7 @@ fn guarded<T>(folder: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<
     };
     Err(Error::Store {
         folder: folder.to_owned(),
-        problem: format!("it is damaged ({cause})"),
+        problem: format!("it is corrupt ({cause})"),
         is_damaged: true,
     })
 }

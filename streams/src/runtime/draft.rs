@@ -10,6 +10,7 @@ use highwater_streams_plan::{self as stored, topics};
 
 use super::deployment::{Catalog, Deployment, catalog, sizes};
 use super::expired_deletes::note_first_reads;
+use super::losses::KnownLosses;
 use super::plan_topic::Reading;
 use super::written_topics::{create_topics, describe, drop_watermarks};
 use super::young_tables::{self, UnreadTable};
@@ -27,22 +28,27 @@ pub(super) struct Survey {
     pub(super) existing: Catalog,
     pub(super) reading: Reading,
     pub(super) commits: GroupCommits,
+    /// The loss epoch of the group's coordinator, also for an app without a plan topic.
+    pub(super) offsets_epoch: u64,
 }
 
 impl Survey {
     pub(super) async fn read(instance: &Instance) -> Result<Self> {
         let admin = instance.client.admin();
+        let existing = catalog(&admin).await?;
+        // The offsets go before the plan, so that none is of a plan that is stored meanwhile.
+        let commits = offsets::fetch_commits(instance).await?;
         let mut survey = Self {
-            existing: catalog(&admin).await?,
+            existing,
             reading: Reading::new(instance),
             commits: GroupCommits::default(),
+            offsets_epoch: commits.loss_epoch,
         };
         if survey
             .existing
             .contains_key(&topics::plan(&instance.settings.name))
         {
-            // The offsets go first, so that none is of a plan that is stored meanwhile.
-            survey.commits = offsets::fetch_commits(instance).await?;
+            survey.commits = commits;
             survey.reading.read_on().await?;
             // Another instance may have created topics and stored its plan in the meantime.
             survey.existing = catalog(&admin).await?;
@@ -59,6 +65,8 @@ pub(super) struct Draft {
     pub(super) stored: stored::Plan,
     pub(super) backfill: Option<Backfill>,
     unread_tables: Vec<UnreadTable>,
+    /// Empty until the draft is checked.
+    pub(super) losses: Arc<KnownLosses>,
     /// The topics that the plan writes, once they are created.
     pub(super) written: Catalog,
 }
@@ -86,6 +94,7 @@ impl Draft {
             plan,
             stored,
             unread_tables: Vec::new(),
+            losses: Arc::default(),
             written: Catalog::new(),
         })
     }
@@ -102,8 +111,8 @@ impl Draft {
         &self.old.used_operators() - &self.stored.used_operators()
     }
 
-    /// Makes the checks that need the brokers, and changes nothing there. Returns false if an input
-    /// turns out to have misplaced keys, so that the app must be planned again.
+    /// Makes the checks that need the brokers, and stores nothing but a halt. Returns false if an
+    /// input turns out to have misplaced keys, so that the app must be planned again.
     pub(super) async fn check(
         &mut self,
         instance: &Instance,
@@ -113,16 +122,19 @@ impl Draft {
         let Survey {
             existing, commits, ..
         } = survey;
+        let losses = KnownLosses::read(instance, [&self.old, &self.stored], survey).await?;
+        losses.check(instance, &survey.reading).await?;
+        self.losses = Arc::new(losses);
         leftovers::check(instance, [&self.old, &self.stored], existing, commits).await?;
         let plans = (&self.old, &mut self.stored);
         locate_inputs(instance, &self.plan, plans, existing, commits).await?;
-        if misplaced::sample(instance, &self.plan, [&self.old, &self.stored], commits).await? {
+        let plans = [&self.old, &self.stored];
+        if misplaced::sample(instance, &self.plan, plans, commits, &self.losses).await? {
             return Ok(false);
         }
         published::find_writers(instance, &mut self.plan, existing).await?;
-        let plans = [&self.old, &self.stored];
-        self.unread_tables =
-            young_tables::unread_tables(instance, &self.plan, plans, existing, commits);
+        let unread = young_tables::unread_tables(instance, &self.plan, plans, survey, &self.losses);
+        self.unread_tables = young_tables::without_loaded(instance, &self.plan, unread).await?;
         if is_start {
             young_tables::check_at_start(instance, &self.plan, &mut self.unread_tables).await?;
         }
@@ -137,6 +149,10 @@ impl Draft {
         let admin = instance.client.admin();
         self.written =
             create_topics(&admin, &mut self.plan, &self.stored, &survey.existing).await?;
+        let plans = [&self.old, &self.stored];
+        self.losses
+            .accept_earlier(instance, &survey.reading, plans)
+            .await?;
         retries::note_destinations(instance, &mut self.plan, &mut self.stored);
         notify_readers(&self.plan, &survey.existing).await;
         Ok(())
@@ -153,6 +169,7 @@ impl Draft {
             existing,
             reading,
             commits,
+            ..
         } = survey;
         // The plan does not say what is published, and the instance that stored it may have ended.
         if self.stored != self.old || is_start {
@@ -166,8 +183,14 @@ impl Draft {
             instance.warn(warning, warning);
         }
         let first_reads = note_first_reads(instance, &self.stored, reading, &commits).await?;
-        let mut deployment =
-            Deployment::new(instance, self.plan, self.stored, self.written, &existing);
+        let mut deployment = Deployment::new(
+            instance,
+            self.plan,
+            self.stored,
+            self.written,
+            &existing,
+            self.losses,
+        );
         deployment.first_reads = first_reads;
         deployment.unread_tables = self.unread_tables;
         Ok(deployment)

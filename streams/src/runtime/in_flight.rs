@@ -6,6 +6,7 @@
 use highwater_client::{GroupCommits, Reason};
 use highwater_streams_plan::{self as stored, Input, held, topics};
 
+use super::deployment::{Catalog, catalog};
 use super::draft::{Draft, Survey};
 use super::{Instance, changelog, leftovers, retries};
 use crate::error::{Error, Result};
@@ -21,8 +22,9 @@ pub(super) async fn has_any(
     plan: &stored::Plan,
     commits: &GroupCommits,
 ) -> Result<bool> {
+    let existing = catalog(&instance.client.admin()).await?;
     for input in repartition_topics(plan) {
-        if has_events(instance, input, commits).await? {
+        if has_events(instance, input, &existing, commits).await? {
             return Ok(true);
         }
     }
@@ -37,7 +39,7 @@ pub(super) async fn refusal(
 ) -> Result<Option<Error>> {
     for input in repartition_topics(&draft.old) {
         if let Some(conflict) = conflict(draft, input)
-            && has_events(instance, input, &survey.commits).await?
+            && has_events(instance, input, &survey.existing, &survey.commits).await?
         {
             return Ok(Some(Error::Incompatible(format!(
                 "{} has unprocessed events, and this program {conflict}. {REMEDY}",
@@ -94,7 +96,12 @@ fn conflict(draft: &Draft, input: &Input) -> Option<String> {
     Route::of(&draft.old, topic)?.conflict_with(&Route::of(&draft.stored, topic)?)
 }
 
-async fn has_events(instance: &Instance, input: &Input, commits: &GroupCommits) -> Result<bool> {
+async fn has_events(
+    instance: &Instance,
+    input: &Input,
+    existing: &Catalog,
+    commits: &GroupCommits,
+) -> Result<bool> {
     let topic = &input.topic;
     let admin = instance.client.admin();
     for partition in 0..input.partitions {
@@ -105,6 +112,6 @@ async fn has_events(instance: &Instance, input: &Input, commits: &GroupCommits) 
     }
     Ok(
         leftovers::has_unread(instance, commits, topic, input.partitions, moved::is_event).await?
-            || retries::has_unread(instance, commits, topic).await?,
+            || retries::has_unread(instance, existing, commits, topic).await?,
     )
 }

@@ -34,9 +34,9 @@ pub(super) async fn check(
         }
         if has_state_without_offsets(instance, commits, log, stage.tasks).await? {
             return Err(Error::Incompatible(
-                "the offsets of its group were deleted, so it would process its input twice. \
-                 Unless a recovery has lost them, you can keep the state: set the offsets with \
-                 `highwater group`"
+                "the offsets of its group were deleted or lost, so it would process its input \
+                 twice. If you know where it had got, you can keep the state: set the offsets \
+                 with `highwater group seek --override-owner`"
                     .to_owned(),
             ));
         }

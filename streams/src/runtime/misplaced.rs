@@ -16,6 +16,7 @@ use highwater_streams_plan as stored;
 
 use super::deployment::Catalog;
 use super::first_records::{self, Search};
+use super::losses::KnownLosses;
 use super::{Instance, offsets};
 use crate::error::{Error, Result};
 use crate::topology::Plan;
@@ -81,6 +82,7 @@ pub(super) async fn sample(
     plan: &Plan,
     [old, new]: [&stored::Plan; 2],
     commits: &GroupCommits,
+    losses: &KnownLosses,
 ) -> Result<bool> {
     if old == new {
         return Ok(false);
@@ -98,7 +100,7 @@ pub(super) async fn sample(
         } else {
             offsets::next_offsets(input, commits)
         };
-        let limit = if input.is_table && !offsets::has_read(commits, topic) {
+        let limit = if input.is_table && !offsets::has_read(commits, losses, topic) {
             usize::MAX
         } else {
             SAMPLED_RECORDS

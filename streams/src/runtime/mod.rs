@@ -23,6 +23,8 @@ mod http;
 mod in_flight;
 mod lease;
 mod leftovers;
+mod loads;
+mod losses;
 mod metrics;
 mod misplaced;
 mod offsets;

@@ -3,7 +3,8 @@
 use highwater_client::{CommittedOffset, GroupCommits, Reason};
 use highwater_streams_plan::{self as stored, progress::Metadata};
 
-use super::Instance;
+use super::losses::KnownLosses;
+use super::{Instance, partition_of};
 use crate::error::Result;
 
 /// An app that has never run has no group, and so no commits.
@@ -24,9 +25,7 @@ pub(super) fn commit_in<'a>(
     topic: &str,
     partition: u32,
 ) -> Option<&'a CommittedOffset> {
-    let mut offsets = commits.offsets.iter();
-    let (_, commit) = offsets.find(|(at, _)| at.is(topic, partition))?;
-    Some(commit)
+    commits.offsets.get(&partition_of(&topic.into(), partition))
 }
 
 /// Where the app will go on reading each partition. `None` is the earliest record.
@@ -43,8 +42,10 @@ pub(super) fn next_offsets(input: &stored::Input, commits: &GroupCommits) -> Vec
 }
 
 /// An offset that a command has set does not count, since the app has no rows from before it.
-pub(super) fn has_read(commits: &GroupCommits, topic: &str) -> bool {
+pub(super) fn has_read(commits: &GroupCommits, losses: &KnownLosses, topic: &str) -> bool {
     commits.offsets.iter().any(|(at, commit)| {
-        *at.topic == *topic && commit.offset.0 > 0 && Metadata::parse(&commit.metadata).is_some()
+        *at.topic == *topic
+            && losses.records_in(topic, at.partition, 0, commit.offset.0) > 0
+            && Metadata::parse(&commit.metadata).is_some()
     })
 }

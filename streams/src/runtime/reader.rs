@@ -27,9 +27,8 @@ const MOMENT: Duration = Duration::from_secs(1);
 /// The first question about a partition reads all of it into memory, and later ones read what is
 /// new. A topic that is created again or grows is read again.
 ///
-/// Brokers reuse offsets after they are restored from a backup or have lost records. Open a new
-/// reader then: this one notices only if the log is shorter, or has a record of another time where
-/// it has read last.
+/// A partition is also read again if it has lost the last record that was read of it, as after the
+/// restore of a backup.
 pub struct TableReader<K, V> {
     client: Client,
     topic: Topic<K, V>,

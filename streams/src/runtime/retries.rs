@@ -65,14 +65,13 @@ pub(super) fn existing<'a>(plan: &Plan, existing: &'a Catalog) -> impl Iterator<
 /// Whether replayed records of an input wait in its retry topic.
 pub(super) async fn has_unread(
     instance: &Instance,
+    existing: &Catalog,
     commits: &GroupCommits,
     input: &str,
 ) -> Result<bool> {
     let name = topics::retry(&instance.settings.name, input);
-    let partitions = match instance.client.admin().topic(&name).await {
-        Ok(topic) => u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-        Err(error) if error.reason() == Reason::UnknownTopicOrPartition => return Ok(false),
-        Err(error) => return Err(error.into()),
+    let Some(&(_, partitions)) = existing.get(&name) else {
+        return Ok(false);
     };
     leftovers::has_unread(instance, commits, &name, partitions, |_| true).await
 }

@@ -13,11 +13,12 @@ use super::deployment::Deployment;
 use super::everywhere::EverywhereReader;
 use super::expired_deletes::DeleteWatch;
 use super::housekeeping::Housekeeping;
+use super::loads::Loads;
 use super::plan_watch::PlanWatch;
 use super::published::{Publisher, follow_writers};
 use super::stores::Stores;
 use super::watchdog::Watchdog;
-use super::{Instance, Until, bounded, halt, old_instances, topic_times, worker};
+use super::{Instance, Until, bounded, losses, old_instances, topic_times, worker};
 use crate::error::Result;
 use crate::host::Host;
 use crate::task::TaskId;
@@ -44,6 +45,7 @@ pub(super) struct Session {
     /// The client rejoins under a new id, for which this session must not act.
     pub(super) member_id: String,
     pub(super) workers: usize,
+    pub(super) loads: Loads,
     /// Asks the workers to commit and end.
     pub(super) finish: CancellationToken,
     /// Ends the workers at once.
@@ -64,6 +66,7 @@ impl Session {
             member: member.handle(),
             member_id: member.handle().member_id(),
             workers: instance.settings.workers.min(tasks),
+            loads: Loads::default(),
             finish: CancellationToken::new(),
             abort: CancellationToken::new(),
             outdated: CancellationToken::new(),
@@ -104,7 +107,6 @@ pub(super) async fn run(
     stores: &Stores,
 ) -> Result<End> {
     let loading = async {
-        halt::check_offsets(instance, deployment).await?;
         let everywhere = EverywhereReader::load(instance, deployment).await?;
         let deletes = DeleteWatch::start(instance, deployment).await;
         deletes.map(|deletes| (everywhere, deletes))
@@ -134,6 +136,7 @@ pub(super) async fn run(
     let mut end = tokio::select! {
         () = instance.stop.cancelled() => Ok(End::Stopped),
         () = session.outdated.cancelled() => Ok(End::Outdated),
+        () = losses::until_new_loss(&session) => Ok(End::Outdated),
         end = follow_group(&session, &mut member, &mut assignment) => end,
         end = housekeeping.run_until_change() => end,
         Err(error) = everywhere.follow() => Err(error),

@@ -7,18 +7,20 @@
 //! An instance makes the check when it starts. If the events or the table are still empty then, it
 //! repeats the check before it commits their first records. Only live events may find the table
 //! empty without such a call, because the app has seen for itself that there were no rows.
+//!
+//! The rows of a `load_first` table apply to events of any age, so it only must not be empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::TryStreamExt;
-use highwater_client::GroupCommits;
 use highwater_proto::batch::Record;
 use highwater_streams_plan as stored;
 
-use super::deployment::Catalog;
+use super::draft::Survey;
 use super::first_records::{self, Search};
+use super::losses::KnownLosses;
 use super::offsets::{has_read, next_offsets};
 use super::session::Session;
 use super::{Instance, Until};
@@ -45,6 +47,8 @@ pub(super) struct UnreadTable {
     name: String,
     rows: Starts,
     events: Starts,
+    /// It is a `load_first` table, which had no rows when the app was planned.
+    is_loaded_first: bool,
     /// The lookup waits for the table, or for the app that writes it, so the rows may still come.
     waits_for_rows: bool,
     /// Events from this time on are live for this instance.
@@ -78,14 +82,28 @@ enum Comparison {
     EventsComeFirst { first_event: Time, first_row: Time },
 }
 
+impl Comparison {
+    /// The side that must get a record before the comparison can change.
+    fn awaited(&self) -> Awaited {
+        match self {
+            Self::NoEvents => Awaited::Events,
+            Self::NoRows { .. } => Awaited::Rows,
+            Self::RowsComeFirst | Self::EventsComeFirst { .. } => Awaited::Nothing,
+        }
+    }
+}
+
 /// The tables that must be checked under the new plan.
 pub(super) fn unread_tables(
     instance: &Instance,
     plan: &Plan,
     [old, new]: [&stored::Plan; 2],
-    existing: &Catalog,
-    commits: &GroupCommits,
+    survey: &Survey,
+    losses: &KnownLosses,
 ) -> Vec<UnreadTable> {
+    let Survey {
+        existing, commits, ..
+    } = survey;
     let graph = &instance.graph;
     let starts_of = |readings: &[&Reading]| {
         let names = readings.iter().map(|reading| &reading.topic.name);
@@ -97,7 +115,7 @@ pub(super) fn unread_tables(
         }
         starts
     };
-    let is_read = |starts: &Starts| starts.keys().any(|topic| has_read(commits, topic));
+    let is_read = |starts: &Starts| starts.keys().any(|topic| has_read(commits, losses, topic));
     let mut unread = Vec::new();
     for lookup in graph.nodes.iter().filter(|node| node.rows == Rows::LooksUp) {
         let mut streams = sources(graph, lookup.inputs[0].from.node);
@@ -111,13 +129,14 @@ pub(super) fn unread_tables(
         let has_passed_check = has_run && is_read(&events);
         for table in tables {
             let topic = &table.topic;
-            if topic.is_loaded_first || topic.starts_empty || topic.clock == Clock::Processing {
+            if topic.starts_empty || (topic.clock == Clock::Processing && !topic.is_loaded_first) {
                 continue;
             }
             let rows = starts_of(&[table]);
             let has_writers = rows.keys().any(|topic| plan.writers.contains_key(topic));
             let is_awaited = has_writers || topic.time.max_delay == Some(Duration::MAX);
-            let waits_for_rows = is_awaited && instance.until == Until::Stopped;
+            let waits_for_rows =
+                is_awaited && !topic.is_loaded_first && instance.until == Until::Stopped;
             let is_known = rows.keys().all(|topic| old.input(topic).is_some());
             if is_read(&rows) || (has_passed_check && is_known && !waits_for_rows) {
                 continue;
@@ -127,6 +146,7 @@ pub(super) fn unread_tables(
                 name: topic.name.to_string(),
                 rows,
                 events: events.clone(),
+                is_loaded_first: topic.is_loaded_first,
                 waits_for_rows,
                 live_since: instance.now().wall - RECENT,
                 watch: tokio::sync::Mutex::default(),
@@ -152,6 +172,21 @@ fn sources(graph: &Graph, index: usize) -> Vec<&Reading> {
     readings
 }
 
+/// Leaves out the `load_first` tables that have rows, which the tasks will load.
+pub(super) async fn without_loaded(
+    instance: &Instance,
+    plan: &Plan,
+    tables: Vec<UnreadTable>,
+) -> Result<Vec<UnreadTable>> {
+    let mut left = Vec::new();
+    for table in tables {
+        if !table.is_loaded_first || first_time(instance, plan, &table.rows).await?.is_none() {
+            left.push(table);
+        }
+    }
+    Ok(left)
+}
+
 /// Fails if events come before their table.
 pub(super) async fn check_at_start(
     instance: &Instance,
@@ -163,9 +198,7 @@ pub(super) async fn check_at_start(
         if let Some(problem) = table.problem(&comparison) {
             return Err(Error::Invalid(problem));
         }
-        if matches!(comparison, Comparison::RowsComeFirst) {
-            table.watch.get_mut().awaited = Awaited::Nothing;
-        }
+        table.watch.get_mut().awaited = comparison.awaited();
     }
     Ok(())
 }
@@ -182,6 +215,11 @@ pub(super) async fn check_before_commit(
             continue;
         }
         let comparison = table.compare(&session.instance, session.plan()).await?;
+        let has_both_sides = comparison.awaited() == Awaited::Nothing;
+        if table.is_loaded_first && has_both_sides && watch.awaited != Awaited::Rows {
+            // The tasks have loaded an empty table, so these first events may have missed its rows.
+            return session.give_up_plan().await;
+        }
         match (table.problem(&comparison), &comparison) {
             (Some(problem), Comparison::EventsComeFirst { first_event, .. })
                 if *first_event >= table.live_since =>
@@ -192,11 +230,7 @@ pub(super) async fn check_before_commit(
             (None, _) => {}
         }
         watch.offsets.extend(advanced);
-        watch.awaited = match comparison {
-            Comparison::NoEvents => Awaited::Events,
-            Comparison::NoRows { .. } => Awaited::Rows,
-            Comparison::RowsComeFirst | Comparison::EventsComeFirst { .. } => Awaited::Nothing,
-        };
+        watch.awaited = comparison.awaited();
     }
     Ok(())
 }
@@ -261,6 +295,7 @@ impl UnreadTable {
         let Self { operator, name, .. } = self;
         let cause = match *comparison {
             Comparison::NoEvents | Comparison::RowsComeFirst => return None,
+            Comparison::EventsComeFirst { .. } if self.is_loaded_first => return None,
             Comparison::NoRows { first_event } => {
                 if self.waits_for_rows || first_event >= self.live_since {
                     return None;
@@ -278,10 +313,14 @@ impl UnreadTable {
                  in between find no row"
             ),
         };
+        let mut remedy = String::new();
+        if !self.is_loaded_first {
+            remedy =
+                format!(" If the rows apply to older events too, give {name} `Topic::load_first`.");
+        }
         Some(format!(
-            "the events of the lookup `{operator}` {cause}. If the rows apply to older events too, \
-             give {name} `Topic::load_first`. If the table really had no rows then, give it \
-             `Topic::starts_empty`"
+            "the events of the lookup `{operator}` {cause}.{remedy} If the table really had no \
+             rows then, give it `Topic::starts_empty`"
         ))
     }
 }

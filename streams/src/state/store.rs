@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_proto::batch::Record;
+use highwater_streams_plan::held::BLOCKS_PREFIX;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
@@ -55,8 +56,8 @@ pub(crate) type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<()> + 'a;
 
 /// The last record that a store has applied.
 ///
-/// An offset alone does not say that a checkpoint belongs to a log: one that was restored from a
-/// backup has other records there. A log that has this record also has the history before it.
+/// A checkpoint fits a log only if the log still has this record. After a loss the offset is
+/// skipped, and brokers that start from copied directories may have another record there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Landmark {
     pub(crate) offset: u64,
@@ -104,6 +105,8 @@ pub(crate) struct Store {
     checkpoint: Option<Box<dyn Checkpoint>>,
     recent: HashMap<SmallBytes, Recent>,
     recent_bytes: usize,
+    /// The part of those that is in blocks of held events.
+    recent_block_bytes: usize,
     read_bytes: Cell<u64>,
 }
 
@@ -258,11 +261,14 @@ impl Store {
     pub(crate) fn apply(&mut self, Update { key, value, is_new }: Update) {
         let fixed_bytes = ENTRY_OVERHEAD_BYTES + key.len();
         let size = |value: Option<&[u8]>| fixed_bytes + value.map_or(0, <[u8]>::len);
+        let is_block = key.starts_with(BLOCKS_PREFIX.as_bytes());
+        let mut removed = 0;
+        let mut added = 0;
         match self.recent.entry(key) {
             Entry::Occupied(mut entry) => {
-                self.recent_bytes -= size(entry.get().value.as_deref());
+                removed = size(entry.get().value.as_deref());
                 if value.is_some() || entry.get().may_be_saved {
-                    self.recent_bytes += size(value.as_deref());
+                    added = size(value.as_deref());
                     entry.get_mut().value = value;
                 } else {
                     entry.remove();
@@ -271,7 +277,7 @@ impl Store {
             Entry::Vacant(free) => {
                 let may_be_saved = self.checkpoint.is_some() && !is_new;
                 if value.is_some() || may_be_saved {
-                    self.recent_bytes += size(value.as_deref());
+                    added = size(value.as_deref());
                     free.insert(Recent {
                         value,
                         may_be_saved,
@@ -279,11 +285,22 @@ impl Store {
                 }
             }
         }
+        self.recent_bytes = self.recent_bytes + added - removed;
+        if is_block {
+            self.recent_block_bytes = self.recent_block_bytes + added - removed;
+        }
     }
 
     /// The memory that [`Store::write_checkpoint`] would free.
     pub(crate) fn unsaved_bytes(&self) -> usize {
         self.checkpoint.as_ref().map_or(0, |_| self.recent_bytes)
+    }
+
+    /// The part of [`Store::unsaved_bytes`] that is in blocks of held events.
+    pub(crate) fn unsaved_block_bytes(&self) -> usize {
+        self.checkpoint
+            .as_ref()
+            .map_or(0, |_| self.recent_block_bytes)
     }
 
     /// Whether its checkpoint should get no further changes for the moment. One whose landmark is
@@ -319,6 +336,7 @@ impl Store {
             });
             let mut changes: Vec<Change> = changes.collect();
             self.recent_bytes = 0;
+            self.recent_block_bytes = 0;
             changes.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
             checkpoint.write(changes, self.offset, self.last)?;
         }

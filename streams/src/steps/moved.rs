@@ -180,7 +180,10 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
     fn announce(&mut self, pass: &mut Pass<'_>) -> Result<(), BoxError> {
         let needs = pass.step().needs;
         let is_for_all = pass.occasion == Occasion::Commit(Announce::Changes);
-        if !is_for_all && !needs.order {
+        // A task that waits for a load takes the sender's committed offsets as the sign that it has
+        // ended. So each commit must say whether the sender still holds changes.
+        let is_load = pass.occasion != Occasion::Chunk && pass.step().loading.goes_first();
+        if !is_for_all && !is_load && !needs.order {
             return Ok(());
         }
         let has_events = pass.partition() < pass.step().partitions;
@@ -203,7 +206,12 @@ impl<K: Key, V: Value + Stored> Sender<K, V> {
         })?;
         let now = pass.now.wall;
         for (partition, receiver) in (0..).zip(&mut self.receivers) {
-            let is_due = is_for_all || receiver.events_since_mark >= EVENTS_PER_MARK;
+            let has_new_frontier = receiver
+                .mark
+                .is_none_or(|(it, _)| it.frontier != mark.frontier);
+            let is_due = is_for_all
+                || (is_load && has_new_frontier)
+                || (needs.order && receiver.events_since_mark >= EVENTS_PER_MARK);
             if !is_due || receiver.mark == report {
                 continue;
             }

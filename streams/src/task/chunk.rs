@@ -1,10 +1,11 @@
 //! The events that go through a task's operators together.
 
 use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
 
 use highwater_proto::batch::Record;
 
-use super::retries::retry_header;
+use super::retries::{retry_header, retry_of};
 use crate::Time;
 use crate::metadata::Carried;
 use crate::time::{AT_ONCE, OrderKey, order_at};
@@ -21,6 +22,8 @@ pub(super) struct Chunk {
     has_headers: bool,
     /// `None` in an app without retry topics, which need not look at any headers for this.
     has_retried: Option<bool>,
+    /// By the index of a retried record, the destinations that have missed it, if it names any.
+    missed: BTreeMap<u32, BTreeSet<String>>,
 }
 
 /// A record of the chunk. It is kept in case its event turns out late or fails.
@@ -63,8 +66,11 @@ impl Chunk {
     pub(super) fn add(&mut self, arrival: Arrival) -> Origin {
         let record = self.arrivals.len() as u32;
         self.has_headers |= !arrival.record.headers.is_empty();
-        if self.has_retried == Some(false) && retry_header(&arrival.record).is_some() {
+        if self.has_retried.is_some() && retry_header(&arrival.record).is_some() {
             self.has_retried = Some(true);
+            if let Some(missed) = retry_of(&arrival.record).and_then(|retry| retry.missed) {
+                self.missed.insert(record, missed);
+            }
         }
         self.arrivals.push(arrival);
         Origin {
@@ -101,7 +107,13 @@ impl Chunk {
         self.has_retried == Some(true)
     }
 
+    /// The destinations that an event's record is retried for. `None` stands for all.
+    pub(super) fn missed(&self, origin: Origin) -> Option<&BTreeSet<String>> {
+        self.missed.get(&origin.record)
+    }
+
     pub(super) fn clear(&mut self) {
+        self.missed.clear();
         self.has_retried = self.has_retried.and(Some(false));
         self.arrivals.clear();
         self.carried.clear();

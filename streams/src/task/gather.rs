@@ -62,11 +62,17 @@ impl Task {
             }
             input.peek(now)?;
             let turn = match input.head_time() {
-                Some(time) if !input.goes_first => time,
+                Some(time) if !input.loading.goes_first() => time,
                 None if !input.is_awaited() => continue,
                 _ => Time::MIN,
             };
-            let rank = (turn, !input.goes_first, input.has_head(), input.rank, index);
+            let rank = (
+                turn,
+                !input.loading.goes_first(),
+                input.has_head(),
+                input.rank,
+                index,
+            );
             oldest = Some(oldest.map_or(rank, |oldest| rank.min(oldest)));
         }
         let Some((time, _, true, _, index)) = oldest else {

@@ -20,7 +20,7 @@ use crate::Time;
 use crate::error::{Error, Result, catch_panic};
 use crate::host::Host;
 use crate::time::{Mark, Now, OrderKey, STRAGGLER_WAIT};
-use crate::topology::{FetchFor, Reading, ToJson};
+use crate::topology::{FetchFor, Loading, Reading, ToJson};
 
 /// An input asks for more batches while it holds less than this.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -92,12 +92,7 @@ pub(crate) struct Input {
     has_neighbours: bool,
     /// In a backlog it does not run far ahead of the task's other inputs.
     pub(super) is_aligned: bool,
-    /// It goes before other inputs whatever the times.
-    pub(super) goes_first: bool,
-    /// It goes first, and a key may be in other partitions too. See [`loaded_at`].
-    ///
-    /// [`loaded_at`]: crate::time::loaded_at
-    is_loaded_in_order: bool,
+    pub(super) loading: Loading,
     /// It is the repartition topic of a table, and a later operator sorts its changes.
     has_sorted_changes: bool,
     /// The task's watermark depends on it.
@@ -127,6 +122,9 @@ pub(crate) struct Input {
     is_caught_up: bool,
     /// The end of the records that were there when the task started, once it is known.
     backlog_end: u64,
+    /// For the repartition topic of a `load_first` table, the end of the changes that precede all
+    /// events of this task. `u64::MAX` until it is known, and 0 for any other topic.
+    load_end: u64,
     /// The time that it had reached when the task looked last, and since when.
     reached: (Time, Duration),
     /// A high watermark that the position has not reached yet, and when it was asked for.
@@ -156,6 +154,8 @@ impl Input {
         let wait = topic.time.max_delay.unwrap_or(STRAGGLER_WAIT);
         let wait = wait.min(plan.max_straggler_wait);
         let neighbours = &planned.neighbours;
+        let awaits_load =
+            planned.loading.goes_first() && reading.moved_format.is_some() && needs.frontier;
         Ok(Self {
             topic: Arc::clone(&topic.name),
             position: progress.offset,
@@ -168,8 +168,7 @@ impl Input {
             has_neighbours: !neighbours.for_frontier.is_empty()
                 || !neighbours.for_watermark.is_empty(),
             is_aligned: counts || needs.order,
-            goes_first: planned.goes_first,
-            is_loaded_in_order: planned.goes_first && planned.node.scatters_keys,
+            loading: planned.loading,
             has_sorted_changes: reading.is_table && reading.moved_format.is_some() && needs.order,
             counts,
             source: (reading.source)(&Setup::new(planned, store)),
@@ -191,6 +190,7 @@ impl Input {
             received: progress.offset,
             is_caught_up: false,
             backlog_end: u64::MAX,
+            load_end: if awaits_load { u64::MAX } else { 0 },
             unconfirmed: None,
             end: u64::MAX,
             has_more_after_end: false,
@@ -240,6 +240,15 @@ impl Input {
         self.received = self.received.max(offset);
         self.is_caught_up = true;
         self.backlog_end = self.backlog_end.min(self.received);
+    }
+
+    /// Whether it holds all events back until [`Input::end_load_at`] is called.
+    pub(crate) fn awaits_load_end(&self) -> bool {
+        self.load_end == u64::MAX
+    }
+
+    pub(crate) fn end_load_at(&mut self, offset: u64) {
+        self.load_end = offset;
     }
 
     /// The first end stays, because the records beyond it may have been discarded.

@@ -243,11 +243,11 @@ impl Pass<'_> {
             let Some(arrival) = self.chunk.arrival(event.origin) else {
                 return true;
             };
-            let Some(missed) = retry_of(&arrival.record).and_then(|retry| retry.missed) else {
+            let Some(missed) = self.chunk.missed(event.origin) else {
                 return true;
             };
             let routes = self.effects.routes(&self.inputs[arrival.input]);
-            !routes.is_direct(from) || !routes.ahead(self.index, input).is_disjoint(&missed)
+            !routes.is_direct(from) || !routes.ahead(self.index, input).is_disjoint(missed)
         });
     }
 

@@ -1,6 +1,6 @@
 //! All tasks of an app, over topics in memory.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -186,6 +186,7 @@ impl Simulation {
         let inputs = self.tasks.iter().flat_map(|it| &it.task.inputs);
         let progress = inputs.map(|input| (&*input.topic, input.progress(Time::MIN)));
         self.topics.times = self.plan.topic_times(progress);
+        self.end_loads();
         for simulated in &mut self.tasks {
             loop {
                 simulated.fetch(&self.topics, self.now)?;
@@ -202,7 +203,28 @@ impl Simulation {
         Ok(())
     }
 
-    /// The same, and the events that wait for quiet partitions are released.
+    /// Ends the load of each repartitioned `load_first` table whose changes have all passed.
+    fn end_loads(&mut self) {
+        let mut uncommitted = BTreeSet::new();
+        for simulated in &self.tasks {
+            for (input, committed) in simulated.task.inputs.iter().zip(&simulated.committed) {
+                if committed.offset < self.topics.end(&input.topic, simulated.id.partition) {
+                    uncommitted.insert(Arc::clone(&input.topic));
+                }
+            }
+        }
+        for simulated in &mut self.tasks {
+            let inputs = simulated.task.inputs.iter_mut();
+            for input in inputs.filter(|input| input.awaits_load_end()) {
+                let earlier = self.plan.topics_before(&input.topic);
+                if !earlier.iter().any(|topic| uncommitted.contains(topic)) {
+                    input.end_load_at(self.topics.end(&input.topic, simulated.id.partition));
+                }
+            }
+        }
+    }
+
+    /// Like [`Simulation::work`], and the events that wait for quiet partitions are released.
     pub(super) fn work_without_waiting(&mut self) -> Result<()> {
         self.work()?;
         self.share_progress();

@@ -239,6 +239,8 @@ impl<K: Key, V: Value> Topic<K, V> {
 
     /// Lets the rows of this table go before all events that look them up, whatever their times.
     /// [`Stream::with_table`](crate::Stream::with_table) then gives old events the current value.
+    ///
+    /// The app fails if old events find the table empty, unless it has [`Topic::starts_empty`] too.
     pub fn load_first(mut self) -> Self {
         self.settings.is_loaded_first = true;
         self
@@ -248,8 +250,8 @@ impl<K: Key, V: Value> Topic<K, V> {
     /// older events to find none.
     ///
     /// Without this or [`Topic::load_first`], an app fails if the first event of a lookup is more
-    /// than a second older than the first record of a table that it has yet to read, or is old and
-    /// finds that table empty.
+    /// than a second older than the first record of a table that it has yet to read. Without
+    /// this it also fails if that event is old and finds the table empty.
     pub fn starts_empty(mut self) -> Self {
         self.settings.starts_empty = true;
         self

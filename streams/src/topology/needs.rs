@@ -45,6 +45,23 @@ impl Needs {
     }
 }
 
+/// When the records that a step stems from count. A step has the greatest value of its inputs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Loading {
+    /// Before all events, because they are all of `load_first` topics.
+    First,
+    /// The same, but a key can be in several partitions, so operators must sort the records.
+    FirstSorted,
+    /// At their place in the order of events.
+    WithEvents,
+}
+
+impl Loading {
+    pub(crate) fn goes_first(self) -> bool {
+        self != Self::WithEvents
+    }
+}
+
 /// The indexes of the nodes that feed one, each with the index of that input.
 pub(super) fn sources(placed: &[Placed], index: usize) -> Vec<(usize, usize)> {
     let node = &placed[index].node;
@@ -68,11 +85,10 @@ fn time_to_live(placed: &[Placed], index: usize) -> Option<Duration> {
     }
 }
 
-/// The needs of each node, and what each waits for. `goes_first` is [`loaded_first`].
-pub(super) fn propagate(placed: &mut [Placed], goes_first: &[bool]) -> (Vec<Needs>, Vec<Waits>) {
+/// The needs of each node, and what each waits for.
+pub(super) fn propagate(placed: &mut [Placed], loadings: &[Loading]) -> (Vec<Needs>, Vec<Waits>) {
     let mut all = vec![Needs::default(); placed.len()];
     let mut waits = vec![Waits::ForNothing; placed.len()];
-    let has_scattered_load = stems_from_scattered_load(placed);
     for index in (0..placed.len()).rev() {
         let node = &placed[index].node;
         all[index].time |= node.uses_time;
@@ -82,7 +98,7 @@ pub(super) fn propagate(placed: &mut [Placed], goes_first: &[bool]) -> (Vec<Need
         let (own, is_lookup) = (all[index], node.rows == Rows::LooksUp);
         let placed_keys = node.is_keyed || (own.placed_keys && !node.scatters_keys);
         let state = node.is_keyed || (own.state && !node.is_move);
-        waits[index] = Waits::of(node, own, goes_first[index] && !has_scattered_load[index]);
+        waits[index] = Waits::of(node, own, loadings[index]);
         let takes_order = waits[index].sorts() || node.ordering == Ordering::ComparesKeys;
         let takes_changes = takes_order || is_lookup || node.uses_time;
         // The former keys of late events order them also behind an operator that retimes.
@@ -115,30 +131,18 @@ pub(super) fn propagate(placed: &mut [Placed], goes_first: &[bool]) -> (Vec<Need
     (all, waits)
 }
 
-/// For each node, whether all topics that it stems from are loaded first.
-pub(super) fn loaded_first(placed: &[Placed]) -> Vec<bool> {
-    let mut all: Vec<bool> = Vec::new();
+/// The [`Loading`] of each node.
+pub(super) fn loadings(placed: &[Placed]) -> Vec<Loading> {
+    let mut all: Vec<Loading> = Vec::new();
     for (index, Placed { node, .. }) in placed.iter().enumerate() {
         let sources = sources(placed, index);
-        all.push(match node.reading() {
-            Some(reading) if sources.is_empty() => reading.topic.is_loaded_first,
-            _ => sources.iter().all(|(_, source)| all[*source]),
-        });
-    }
-    all
-}
-
-/// For each node, whether it stems from a `load_first` topic that can have a key in several
-/// partitions. The operators behind such a topic must sort its records.
-fn stems_from_scattered_load(placed: &[Placed]) -> Vec<bool> {
-    let mut all: Vec<bool> = Vec::new();
-    for (index, Placed { node, .. }) in placed.iter().enumerate() {
-        let sources = sources(placed, index);
-        all.push(match node.reading() {
-            Some(reading) if sources.is_empty() => {
-                reading.topic.is_loaded_first && node.scatters_keys
-            }
-            _ => sources.iter().any(|(_, source)| all[*source]),
+        let inherited = sources.iter().map(|(_, source)| all[*source]).max();
+        let is_loaded_first = node.reading().is_some_and(|it| it.topic.is_loaded_first);
+        all.push(match inherited {
+            Some(loading) => loading,
+            None if !is_loaded_first => Loading::WithEvents,
+            None if node.scatters_keys => Loading::FirstSorted,
+            None => Loading::First,
         });
     }
     all

@@ -6,7 +6,7 @@ use std::time::Duration;
 use highwater_streams_plan::LATEST;
 
 use super::Node;
-use super::needs::{Needs, sources};
+use super::needs::{Loading, Needs, sources};
 use super::planner::Placed;
 use crate::time::{Neighbours, Position};
 use crate::topic::Clock;
@@ -44,9 +44,7 @@ pub(crate) enum Waits {
 }
 
 impl Waits {
-    /// `goes_first` if the operator's input stems only from `load_first` topics that need no
-    /// sorting.
-    pub(super) fn of(node: &Node, needs: Needs, goes_first: bool) -> Self {
+    pub(super) fn of(node: &Node, needs: Needs, loading: Loading) -> Self {
         let waits = match node.ordering {
             Ordering::ByEventTime => return Self::ForEventTime,
             Ordering::AtWatermark => Self::ForWatermark,
@@ -56,7 +54,7 @@ impl Waits {
             }
             _ => return Self::ForNothing,
         };
-        if node.in_arrival_order || goes_first {
+        if node.in_arrival_order || loading == Loading::First {
             return Self::InArrivalOrder;
         }
         waits
@@ -155,7 +153,7 @@ struct Ancestors {
 pub(super) fn neighbours(
     placed: &[Placed],
     waits: &[Waits],
-    goes_first: &[bool],
+    loadings: &[Loading],
 ) -> Vec<Neighbours> {
     let mut groups = Groups {
         numbers: BTreeMap::new(),
@@ -173,7 +171,7 @@ pub(super) fn neighbours(
         let mut own = Ancestors::default();
         if inputs.is_empty() {
             own.of_watermark.insert(index);
-            if !goes_first[index] {
+            if !loadings[index].goes_first() {
                 own.all.insert(index);
                 own.of_frontier.insert(index);
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use highwater_streams_plan::{self as stored, topics};
 
-use super::needs::{self, Needs};
+use super::needs::{self, Loading, Needs};
 use super::planner::{self, Given, Placed};
 use super::{Graph, Node, Reading, Waits, backfill, ordering};
 use crate::Time;
@@ -70,8 +70,7 @@ pub(crate) struct PlannedStep {
     /// For each output, the step and the input of that step that read it last.
     pub(crate) last_readers: Vec<Option<(usize, usize)>>,
     pub(crate) needs: Needs,
-    /// It stems only from tables that are loaded first.
-    pub(crate) goes_first: bool,
+    pub(crate) loading: Loading,
     /// What its events wait for before it takes them.
     pub(crate) waits: Waits,
     /// An event's own watermark is its stream time less this.
@@ -332,6 +331,25 @@ impl Plan {
         stages.find_map(|(index, stage)| Some((index, stage.steps.iter().position(writes)?)))
     }
 
+    /// The topics that the events of a repartition topic have come through. Each follows those that
+    /// feed it.
+    pub(crate) fn topics_before(&self, topic: &str) -> Vec<Arc<str>> {
+        let mut topics = Vec::new();
+        let Some((stage, sender)) = self.sender_of(topic) else {
+            return topics;
+        };
+        let mut pending = BTreeSet::from([sender]);
+        while let Some(step) = pending.pop_last() {
+            let node = &self.stages[stage].steps[step].node;
+            if let Some(reading) = node.reading() {
+                topics.extend(self.topics_before(&reading.topic.name));
+                topics.push(Arc::clone(&reading.topic.name));
+            }
+            pending.extend(node.inputs.iter().map(|edge| edge.from.node));
+        }
+        topics
+    }
+
     /// The steps that feed a step, by input. The reader of a repartition topic has its sender.
     pub(super) fn feeders_of(&self, (stage, step): (usize, usize)) -> Vec<(usize, usize)> {
         let node = &self.stages[stage].steps[step].node;
@@ -344,18 +362,18 @@ impl Plan {
 }
 
 fn stages(placed: &mut [Placed]) -> Vec<Stage> {
-    let goes_first = needs::loaded_first(placed);
+    let loadings = needs::loadings(placed);
     ordering::sort_scattered_input(placed);
-    let (needs, waits) = needs::propagate(placed, &goes_first);
+    let (needs, waits) = needs::propagate(placed, &loadings);
     let disorders = ordering::disorders(placed);
     let ranks = ordering::ranks(placed, &needs);
-    let neighbours = ordering::neighbours(placed, &waits, &goes_first);
+    let neighbours = ordering::neighbours(placed, &waits, &loadings);
     let step = |index: usize| PlannedStep {
         node: placed[index].node.clone(),
         partitions: placed[index].partitions,
         last_readers: Vec::new(),
         needs: needs[index],
-        goes_first: goes_first[index],
+        loading: loadings[index],
         waits: waits[index],
         disorder: disorders[index].0,
         result_disorder: disorders[index].1,

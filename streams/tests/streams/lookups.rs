@@ -56,6 +56,32 @@ fn an_event_finds_the_newest_row_of_a_table_that_is_loaded_first() {
 }
 
 #[test]
+fn after_a_crash_events_wait_for_the_queued_changes_of_a_table_that_is_loaded_first() {
+    for repartitions in 0..3 {
+        let test = Fixture::of(|app| {
+            let mut rows = app.table(&text("rows").load_first());
+            for number in 0..repartitions {
+                let latest = rows
+                    .changes()
+                    .filter_map(|row| row)
+                    .key_by(|_| "k".to_owned());
+                rows = latest.latest().named(&format!("latest-{number}"));
+            }
+            let events = app.stream(&text("in"));
+            events.with_table(&rows, |_, row| row.cloned())
+        });
+        test.send_to("rows", "k", "old", "10:00");
+        test.send("event", "09:00");
+        assert_eq!(test.take(), ["old"]);
+
+        test.send_to("rows", "k", "new", "10:01");
+        test.send("event", "09:01");
+        test.driver.crash();
+        assert_eq!(test.take(), ["new"], "{repartitions}");
+    }
+}
+
+#[test]
 fn a_delete_does_not_hold_back_the_rows_behind_it() {
     let rows = text("rows").event_time(|row| at(row));
     let test = Fixture::of(|app| {

@@ -368,7 +368,7 @@ fn a_call_is_tried_again_and_then_fails_with_its_reason() {
     );
     let expected = [
         "attempt 1",
-        "hang: no answer within 10ms",
+        "hang: no response within 10ms",
         "panic: panicked: oh",
     ];
     assert_eq!(test.take(), expected);

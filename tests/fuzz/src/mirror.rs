@@ -34,5 +34,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let fields = [1; 58];
     let anchors = [0_u64, 0, 10, 4, 300, 5].map(u64::to_be_bytes).concat();
     let versions: [&[u8]; 3] = [&[1], &[2], &[3, 2, 0, 0, 0, 1]];
-    Vec::from(versions.map(|version| [version, &fields, &anchors].concat()))
+    let mut seeds = Vec::from(versions.map(|version| [version, &fields, &anchors].concat()));
+    seeds.extend(Checkpoint::decode(&seeds[0]).map(|checkpoint| checkpoint.encode()));
+    seeds
 }

@@ -131,7 +131,7 @@ pub(crate) fn point(input: &[u8]) -> bool {
     };
     let seed = Seed::of(Some(&entry));
     let mut end = seed.begins().offset;
-    let sown = seed.sow(&SimBucket::default(), |frames| {
+    let sown = seed.sow(&SimBucket::default(), None, |frames| {
         end = (frames.iter()).fold(end, |end, frame| end.plus(frame.offset_count));
         Ok(())
     });

@@ -17,7 +17,9 @@ var follow = flag.String("follow", "", "instead of testing, read this topic: see
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if *follow == "" {
+	if *followsWithFranz {
+		followWithFranz(flag.Args())
+	} else if *follow == "" {
 		m.Run()
 	} else if err := followTopic(*follow); err != nil {
 		log.Fatal(err)

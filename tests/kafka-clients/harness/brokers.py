@@ -71,6 +71,12 @@ class Highwater:
         self._programs[broker] = program
 
     def start(self, *brokers: int) -> None:
+        self.launch(*brokers)
+        for broker in brokers:
+            self._processes[broker].wait_for_output("ready 127.0.0.1:")
+
+    def launch(self, *brokers: int) -> None:
+        """Starts the processes, and does not wait until they are ready."""
         for broker in brokers:
             program = self._programs.get(broker, binary("highwater-broker"))
             settings = self._settings_of(broker)
@@ -80,8 +86,6 @@ class Highwater:
             flags = [f"--set={key}={value}" for key, value in settings.items()]
             log = self._folder / f"broker-{broker}.log"
             self._processes[broker] = Process(log, program, *flags)
-        for broker in brokers:
-            self._processes[broker].wait_for_output("ready 127.0.0.1:")
 
     def stop(self, broker: int) -> None:
         self._processes[broker].stop()

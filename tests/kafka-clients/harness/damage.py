@@ -65,4 +65,4 @@ def are_zeros_noticed(data: Path, content: bytes) -> bool:
         return False
     zero_journal_from(copy, content)
     shown = attempt(binary("highwater-broker"), "inspect", "--data-dir", copy)
-    return "verdict: damaged" in shown.stdout
+    return "result: corrupt" in shown.stdout

@@ -8,6 +8,7 @@ import os
 import re
 import signal
 import subprocess
+import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -59,6 +60,25 @@ def steps(page: str) -> Iterator[Step]:
             assert kind == "sh", f"this block would not be played:\n{block}"
             if not block.startswith("cargo build"):
                 yield Step(block)
+
+
+def blocks(page: str, kind: str) -> list[str]:
+    """The contents of the page's blocks of one kind, also of those in lists."""
+    found: list[str] = re.findall(rf"(?ms)^ *```{kind}\n(.*?)^ *```$", page)
+    assert found, f"the page has no block of {kind}"
+    return [textwrap.dedent(block) for block in found]
+
+
+def examples(page: str) -> list[Step]:
+    """The commands of the page's `console` blocks."""
+    return list(steps("".join(f"```console\n{block}```\n" for block in blocks(page, "console"))))
+
+
+def sample(guide: str, part: str) -> str:
+    """The only block of a guide that contains this text."""
+    page = (DOCS / guide).read_text()
+    (found,) = (block for block in blocks(page, r"[\w,]*") if part in block)
+    return found
 
 
 def steady(output: str) -> str:

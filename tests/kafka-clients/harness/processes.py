@@ -23,7 +23,8 @@ ENVIRONMENT = {
     **{name: value for name, value in os.environ.items() if not name.startswith("HIGHWATER_")},
     "XDG_CONFIG_HOME": str(INSTALLED / "no-profiles"),
 }
-PORTS = range(10_000, 32_000)
+# The tests of the web, which may run at the same time, use the ports below these.
+PORTS = range(12_000, 32_000)
 # The state of a listening socket in /proc/net/tcp.
 TCP_LISTEN = "0A"
 
@@ -171,7 +172,9 @@ class Process:
 
     def wait_for_output(self, text: str) -> None:
         def printed() -> bool:
-            self.assert_running()
+            # The text may be its last words.
+            if not self.is_running() and text not in self.output():
+                self.assert_running()
             return text in self.output()
 
         wait_for(f"{text!r} in {self._log}", printed)

@@ -25,7 +25,7 @@ def test_dev_opens_9092_unless_it_is_taken_or_unwanted(tmp_path: Path) -> None:
         take(port).close()
 
     with take(KAFKA), running_dev(tmp_path) as dev:
-        assert f"cannot listen for Kafka's clients at 127.0.0.1:{KAFKA}" in dev.output()
+        assert f"cannot listen for Kafka clients at 127.0.0.1:{KAFKA}" in dev.output()
         assert "going on without them" in dev.output()
         assert "bootstrap.servers" not in dev.output()
         run(binary("highwater"), "topic", "create", "events")

@@ -85,7 +85,7 @@ def test_flink_goes_on_from_a_checkpoint_of_kafka_after_an_import(tmp_path: Path
             with_transaction = last_checkpoint(checkpoints)
             wait_for("a checkpoint", lambda: last_checkpoint(checkpoints) != with_transaction)
         add(source)
-        highwater.cli(f"import --from kafka://{kafka} events uppercase --keep-offsets")
+        highwater.cli(f"import --from kafka://{kafka} events uppercase --finish")
         add(Client(highwater.bootstrap))
         with caught_up(highwater.bootstrap):
             assert len(Client(highwater.bootstrap).read("uppercase")) == 60

@@ -32,7 +32,9 @@ def test_committed_records_and_a_groups_position_are_copied(tmp_path: Path, comm
             # Each run continues the copy.
             highwater.cli(f"{command} kafka://{kafka} {topic}")
         assert content(target, topic) == content(source, topic)
-        assert values(target.read(topic))[target.committed("readers")] == "second"
+        position = target.committed("readers")
+        unread = [record for record in target.read(topic) if (record.offset() or 0) >= position]
+        assert values(unread)[0] == "second"
 
 
 def test_a_move_is_taken_back(tmp_path: Path) -> None:
@@ -43,11 +45,13 @@ def test_a_move_is_taken_back(tmp_path: Path) -> None:
         limits = "producer_byte_rate=1000,request_percentage=50"
         tool("ConfigCommand", kafka, f"--alter --user ada --add-config {limits}")
         (ending,) = highwater.cli_json(f"import --from kafka://{kafka} {topic} --access --finish")
-        assert (ending["target_offset"], ending["missing"]) == (2, 0)
+        assert ending["missing"] == 0
         assert "producer_byte_rate" in highwater.cli("quota list --format json")
         new.produce(topic, ["third", "fourth"])
-        new.commit("early", topic, 1)
-        new.commit("late", topic, 3)
+        copies = new.read(topic)
+        assert copies[2].offset() == ending["target_offset"]
+        new.commit("early", topic, copies[1].offset() or 0)
+        new.commit("late", topic, copies[3].offset() or 0)
         highwater.cli(f"export --to kafka://{kafka} {topic} --finish")
         records = old.read(topic)
         assert values(records) == ["first", "second", "third", "fourth"]

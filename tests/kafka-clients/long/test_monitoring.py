@@ -14,6 +14,7 @@ from urllib.request import urlopen
 from confluent_kafka import KafkaError, Producer
 
 from harness.brokers import Highwater, binary
+from harness.pages import DOCS
 from harness.processes import SOURCES, TIMEOUT_S, Process, free_address, require, run, wait_for
 from harness.rdkafka import Client, Member
 from harness.secured import Secured
@@ -168,6 +169,13 @@ def test_rules_pass_their_cases() -> None:
     require("promtool")
     run("promtool", "check", "rules", RULES)
     run("promtool", "test", "rules", CASES)
+
+
+def test_prometheus_accepts_the_configuration_in_the_guide(tmp_path: Path) -> None:
+    require("promtool")
+    (sample,) = re.findall(r"(?ms)^```yaml\n(.*?)^```$", (DOCS / "run/monitor.md").read_text())
+    (tmp_path / "prometheus.yml").write_text(sample)
+    run("promtool", "check", "config", tmp_path / "prometheus.yml")
 
 
 def test_every_alert_has_a_case() -> None:

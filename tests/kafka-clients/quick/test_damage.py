@@ -38,7 +38,7 @@ def test_a_broker_ends_at_a_lost_page_and_its_restart_repairs_it(tmp_path: Path)
         transfer = f"cluster transfer-leader {topic} 0 --to {leader}"
         wait_for("its leadership", lambda: cluster.attempt(transfer).returncode == 0)
         assert values(client.read(topic)) == texts
-        assert "is damaged" in cluster.process(leader).output()
+        assert "is corrupt" in cluster.process(leader).output()
         cluster.cli(f"cluster scrub {topic}")
 
 

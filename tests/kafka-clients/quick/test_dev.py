@@ -26,5 +26,5 @@ def test_a_chosen_port_that_is_taken_is_an_error() -> None:
         arguments = f"dev --ephemeral --listen 127.0.0.1:0 --kafka-listen {address}"
         done = attempt(binary("highwater"), *arguments.split())
     assert done.returncode == 1
-    assert f"cannot listen for Kafka's clients at {address}" in done.stderr
+    assert f"cannot listen for Kafka clients at {address}" in done.stderr
     assert "--kafka-listen 127.0.0.1:0" in done.stderr

@@ -56,9 +56,13 @@ def test_a_replica_is_kept_although_its_rebuild_has_begun(tmp_path: Path) -> Non
         assert committed(cluster) == [LONG, "third", "last"]
 
 
-@pytest.mark.parametrize("lost", [LONG, "second"], ids=["first", "second"])
-def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
-    tmp_path: Path, lost: str
+@pytest.mark.parametrize(
+    ("lost", "is_repaired_first"),
+    [(LONG, False), ("second", False), ("second", True)],
+    ids=["first", "second", "second-repaired-first"],
+)
+def test_a_failed_replica_is_kept_whether_its_repair_or_the_recovery_comes_first(
+    tmp_path: Path, lost: str, is_repaired_first: bool
 ) -> None:
     with Highwater(tmp_path, 3, SETTINGS, seeds=1) as cluster:
         cluster.cli("topic create t -r 3")
@@ -71,24 +75,32 @@ def test_a_failed_replica_is_chosen_before_its_repair_and_the_whole_one_stays(
         lose_disks(cluster, tmp_path, 3)
         cluster.kill(1)
         log = damage(tmp_path, lost.encode())
+        if is_repaired_first:
+            assert "will not vote" in repair(tmp_path, "--include-replicated", "--log", log)
         cluster.start(1, 2)
+        # Brokers 1 and 2 would be a majority if the repaired replica had its vote.
         told(cluster, "cluster recover t --dry-run", f"log {log} on broker 1(?s:.*)--keep")
         refused = cluster.attempt("cluster recover t --yes --keep 999")
         assert (refused.returncode, "log 999 is no replica" in refused.stderr) == (1, True), refused
 
         [planned] = cluster.cli_json(f"cluster recover t --dry-run --keep {log}")
-        assert (planned["survivor"], planned["needs_repair"]) == (1, True)
+        assert (planned["survivor"], planned["needs_repair"]) == (1, not is_repaired_first)
         recovery = cluster.attempt(f"cluster recover t --yes --keep {log}")
-        assert re.search(r"cannot read too \(.*\.segment", recovery.stderr), recovery
         assert re.search(r"not used.*\n.*log \d+ on broker 2 ", recovery.stderr), recovery
-        told(cluster, "cluster health", f"--include-replicated --log {log}")
-        assert "first run the repair" in cluster.attempt("topic alter t -r 3").stderr
-        cluster.stop(1)
-        repair(tmp_path, "--include-replicated", "--log", log)
-        cluster.start(1)
+        if not is_repaired_first:
+            assert re.search(r"cannot read too \(.*\.segment", recovery.stderr), recovery
+            told(cluster, "cluster health", f"--include-replicated --log {log}")
+            assert "first run the repair" in cluster.attempt("topic alter t -r 3").stderr
+            cluster.stop(1)
+            repair(tmp_path, "--include-replicated", "--log", log)
+            cluster.start(1)
         wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
-        cluster.cli("cluster transfer-leader t 0 --to 3")
-        assert committed(cluster) == [it for it in (LONG, "second", "third") if it != lost]
+        cluster.cli("produce t", "last\n")
+        kept = [it for it in (LONG, "second", "third", "last") if it != lost]
+        for leader in (3, 2, 1):
+            cluster.cli(f"cluster transfer-leader t 0 --to {leader}")
+            assert committed(cluster) == kept
+        assert int(cluster.cli("consume t -e -o -1 -f %o")) > 10**12
         told(cluster, "cluster health", r"warning +2 +UNKNOWN_REPLICA")
         assert len(list(tmp_path.glob("data-2/topics/*/0-*"))) == 2
 
@@ -179,7 +191,7 @@ def test_a_coordinator_that_was_away_aborts_what_the_recovery_has_cut(tmp_path: 
         cluster.stop(5)
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
-        told(cluster, "cluster recover t --dry-run", r"(?s)t +0 +3,4,2.*does not answer")
+        told(cluster, "cluster recover t --dry-run", r"(?s)t +0 +3,4,2.*does not respond")
         cluster.cli("cluster recover t --yes")
         told(cluster, "topic explain other", "at offset 0 for a transaction that no coordinator")
         cluster.start(5)
@@ -208,7 +220,7 @@ def test_a_coordinator_without_a_leader_hides_no_transaction_of_another(tmp_path
         assert producer.flush(TIMEOUT_S) == 0
         lose_disks(cluster, tmp_path, 3, 4)
         cluster.start(2)
-        told(cluster, "cluster recover t --dry-run", r"(?s)not answer.*t +0 +x +the recovery")
+        told(cluster, "cluster recover t --dry-run", r"(?s)not respond.*t +0 +x +the recovery")
 
 
 def test_a_transaction_whose_staged_offsets_are_all_lost_is_listed(tmp_path: Path) -> None:
@@ -414,7 +426,7 @@ def test_an_only_replica_goes_on_although_it_has_lost_that_the_others_left(
         if change:
             cluster.cli(change)
         for command in ("cluster health", "topic explain t"):
-            told(cluster, command, "still names other voters.*highwater cluster recover t`")
+            told(cluster, command, "a repair has given up.*highwater cluster recover t`")
         leaderless = partial(cluster.metric, 1, "highwater_partitions_without_leader")
         wait_for("the metric", lambda: leaderless() == 1)
         [recovered] = cluster.cli_json("cluster recover t --yes")

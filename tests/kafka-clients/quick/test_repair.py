@@ -25,6 +25,7 @@ from harness.damage import (
 )
 from harness.processes import TIMEOUT_S, attempt, require, run, wait_for
 from harness.rdkafka import Client
+from harness.recovery import told
 
 # The start of an abort marker's record, up to the length of its value.
 ABORT_MARKER = bytes.fromhex("20 00 00 00 08 00000000 0c")
@@ -191,6 +192,28 @@ def test_a_partition_whose_creation_is_lost_keeps_its_records(
         assert committed(broker) == ["first", "second", "third"]
 
 
+@pytest.mark.parametrize("is_started_first", [False, True])
+def test_a_partition_that_has_lost_its_creation_and_its_files_uses_no_offset_again(
+    tmp_path: Path, is_started_first: bool
+) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        broker.cli("produce t", "first\nsecond\n")
+        broker.kill(1)
+        directory = lose_creation(tmp_path / "data-1", b"second")
+        if is_started_first:
+            broker.start(1)
+            broker.stop(1)
+        for segment in directory.glob("*.segment"):
+            segment.unlink()
+        assert "it holds partition 0 of topic t" in repair(tmp_path)
+        broker.start(1)
+        broker.cli("produce t", "third\n")
+        [record] = broker.cli("consume t -o 2 -e -f %o,%v").splitlines()
+        offset, value = record.split(",")
+        assert (int(offset) >= 10**12, value) == (True, "third")
+
+
 def test_an_outdated_controller_makes_no_replica_the_only_one(tmp_path: Path) -> None:
     with Highwater(tmp_path, 3, {"cluster.balancing": "off"}) as cluster:
         cluster.cli("topic create t -r 1")
@@ -260,6 +283,10 @@ def test_a_repaired_log_keeps_to_the_voters_that_it_has_added(tmp_path: Path, si
         zero_from(segment, b"on-the-other")
         repair(tmp_path, "--include-replicated", "--log", segment.parent.name.split("-")[-1])
         cluster.start(1)
+        if size == 2:
+            # The other replica is no majority, and the repaired one has no vote.
+            told(cluster, "cluster recover t --dry-run", r"broker [23] +0\.\.2")
+            cluster.cli("cluster recover t --yes")
         cluster.cli("produce t", "third\n")
         assert committed(cluster) == ["first", "on-the-other", "third"]
 
@@ -345,20 +372,17 @@ def test_a_partition_is_recovered_from_the_replica_that_a_move_was_adding(
             shutil.rmtree(tmp_path / "data-1")
         cluster.start(1)
         wait_for("the advice", lambda: "recover t`" in cluster.attempt("topic explain t").stdout)
-        client = Client(cluster.bootstrap)
-        for group, offset in (("at-the-end", 3), ("far ahead", 4)):
-            client.commit(group, "t", offset)
-        told = cluster.attempt("cluster recover t --dry-run").stderr
-        seeks = re.findall(r"echo .*", told)
-        assert seeks == ["echo t 0 3 | highwater group seek 'far ahead' --to-file -"], told
-        assert ("may hold more" in told) != is_disk_lost, told
-        assert "trims and the progress of queues go back" in told, told
+        Client(cluster.bootstrap).commit("ahead", "t", 4)
+        notes = cluster.attempt("cluster recover t --dry-run").stderr
+        assert ("may hold more" in notes) != is_disk_lost, notes
+        assert "the progress of queues go back" in notes, notes
         [recovered] = cluster.cli_json("cluster recover t --yes")
         assert (recovered["survivor"], recovered["log_end_offset"]) == (2, 3)
         cluster.cli("produce t", "last\n")
         wait_for("the move", lambda: cluster.attempt("topic alter t -r 3 --wait").returncode == 0)
         cluster.cli("cluster transfer-leader t 0 --to 3")
         assert committed(cluster) == ["first", "copied", "copied-too", "last"]
+        assert cluster.cli("consume t -g ahead -e") == "last\n"
 
 
 def test_a_learner_that_has_what_a_repair_gave_up_gets_no_vote(tmp_path: Path) -> None:
@@ -626,3 +650,18 @@ def test_reading_ends_behind_records_that_a_repair_gave_up(tmp_path: Path) -> No
         give_up(tmp_path, b"lost")
         broker.start(1)
         assert committed(broker) == ["kept"]
+
+
+def test_the_last_records_are_counted_without_holes_and_transaction_markers(tmp_path: Path) -> None:
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create t")
+        for lines in ("old\nkept\n", "lost\n" * 5):
+            broker.cli("produce t --compression none", lines)
+        Client(broker.bootstrap).transact("t", ["first", "aborted", "second"])
+        broker.stop(1)
+        give_up(tmp_path, b"lost")
+        broker.start(1)
+        broker.cli("group seek g --topics t --to -3")
+        assert broker.cli("consume t -g g -e").split() == ["kept", "first", "second"]
+        broker.cli("topic trim t --before -3")
+        assert committed(broker) == ["kept", "first", "second"]

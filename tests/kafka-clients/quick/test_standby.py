@@ -1,4 +1,4 @@
-"""A standby cluster from the first copy to the way back, as its page in the manual has it."""
+"""A standby cluster from the first copy to the failback, as its page in the manual has it."""
 
 import json
 import shutil
@@ -9,6 +9,7 @@ from typing import Any
 
 from harness.brokers import Highwater, binary
 from harness.processes import Process, attempt, run, wait_for
+from harness.rdkafka import Client, values
 
 
 class Site:
@@ -81,6 +82,7 @@ def test_fail_over_and_back(tmp_path: Path) -> None:
 
             east.cluster.kill(1)
             (ending,) = west.json("import --finish --regex .*")
+            own_from = ending["target_offset"]
             assert (ending["source_offset"], ending["missing"]) == (2, None)
             assert follower.wait() == 0
 
@@ -95,9 +97,11 @@ def test_fail_over_and_back(tmp_path: Path) -> None:
             assert attempt(*restarted).returncode == 1
         assert (west.access(), "later" in west.topics()) == (before, False)
         (ending,) = east.json("import --from profile:west orders --finish")
-        assert (ending["source_offset"], ending["target_offset"], ending["missing"]) == (4, 5, 0)
+        end = own_from + 2
+        assert (ending["source_offset"], ending["target_offset"]) == (end, end)
+        assert ending["missing"] == 0
         assert east.records() == ["a", "b", "stranded", "c", "d"]
-        assert east.records("-g billing") == ["d"]
+        assert east.records("-g billing") == ["stranded", "c", "d"]
 
         east.cli("produce orders", stdin="e\n")
         west.cli("import --from profile:east orders")
@@ -118,11 +122,11 @@ def test_a_source_that_is_rebuilt_empty_removes_nothing(tmp_path: Path) -> None:
             east.create_administrator()
             east.cli("topic create canary")
             east.cli("produce canary", stdin="a\n")
-            follower.wait_for_output("may be another cluster")
-        # A copy of the new topic would vouch for the source in the next run.
+            follower.wait_for_output("is another cluster")
         for _ in range(2):
             refused = attempt(*follow, "--prune")
-            assert (refused.returncode, "the source is in doubt" in refused.stderr) == (1, True)
+            assert refused.returncode == 1
+            assert "does not follow this source" in refused.stderr
         assert west.access()[1:] == before[1:]
         assert "canary" not in west.topics()
 
@@ -153,7 +157,7 @@ def test_rules_and_quotas_come_over_kafkas_protocol(tmp_path: Path) -> None:
         command = f"import --from kafka://{source.bootstrap} orders --access"
         target.cli(f"{command} --prune --dry-run")
         assert [rule["principal"] for rule in target.cli_json("rules")] == ["User:eve"]
-        target.cli(command)
+        target.cli(f"{command} --merge")
         assert len(target.cli_json("rules")) == len(source.cli_json("rules")) + 1
         target.cli(f"{command} --prune")
         for listing in ("rules", "quota list"):
@@ -192,6 +196,21 @@ def test_a_revocation_is_copied_although_a_quota_is_refused(tmp_path: Path) -> N
             assert len(west.json("rules eve")) == 1
             source.cli("revoke eve read topic orders")
             wait_for("the revocation", lambda: west.json("rules eve") == [])
+
+
+def test_a_kafka_client_writes_to_a_standby_only_after_its_promotion(tmp_path: Path) -> None:
+    for name in ("from", "to"):
+        (tmp_path / name).mkdir()
+    with Highwater(tmp_path / "from") as source, Highwater(tmp_path / "to") as target:
+        source.cli("topic create orders")
+        source.cli("produce orders", "copied\n")
+        target.cli(f"import --from kafka://{source.bootstrap} orders")
+        client = Client(target.bootstrap)
+        (report,) = client.send("orders", [{"value": "early"}], {"enable.idempotence": False})
+        assert "INVALID_RECORD" in str(report.error())
+        target.cli("import --finish orders")
+        client.produce("orders", ["own"])
+        assert values(client.read("orders")) == ["copied", "own"]
 
 
 def test_an_export_is_finished_after_a_producer_has_switched_early(tmp_path: Path) -> None:

@@ -253,7 +253,7 @@ def test_the_probe_asks_its_own_broker(tmp_path: Path) -> None:
         with broker:
             assert run(*probe, *flags).startswith("ready\n")
         absent = attempt(*probe, *flags)
-        assert (absent.returncode, "no broker answers" in absent.stderr) == (1, True)
+        assert (absent.returncode, "no broker responds" in absent.stderr) == (1, True)
 
 
 def test_a_hangup_reads_the_live_keys_again(tmp_path: Path) -> None:

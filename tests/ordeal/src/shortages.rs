@@ -91,7 +91,7 @@ pub(super) fn no_file_handle(stage: &mut Stage) -> Result<Suffered> {
     // Only new connections are affected, and only until a file is closed.
     let reasons = ["BROKER_UNREACHABLE"];
     let named = stage.glimpse(fault_at, broker, &reasons)?;
-    // Kafka's clients connect to a broker only once they need it.
+    // Kafka clients connect to a broker only once they need it.
     stage.until_written_by(|writer| writer.library == Library::Rust)?;
     stage.let_pass(10..40);
     let back_since = Instant::now();

@@ -150,4 +150,8 @@ bugs! {
     LetterWithoutSequence,
     /// Peers tell a starting broker that they know no earlier start of its data directory.
     LastStartForgotten,
+    /// A recovered partition continues where the kept replica ends.
+    RecoveryReusesOffsets,
+    /// A restored partition continues where its point ends.
+    RestoreReusesOffsets,
 }

@@ -237,7 +237,7 @@ impl World {
                 }
                 next = frame.next_offset();
                 let number = self.ledger.found(group, frame, Seen::Drained)?;
-                found.push((frame.base_offset.0, number));
+                found.extend(number.map(|number| (frame.base_offset.0, number)));
             }
             if next == before {
                 let detail = format!("group {} ends at {next}, below {high}", group.0);

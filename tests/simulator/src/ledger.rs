@@ -56,6 +56,14 @@ struct Places {
     predecessors: Vec<GroupId>,
 }
 
+impl Places {
+    /// The last batch that has one of these offsets, with its first offset.
+    fn overlapping(&self, offsets: &Range<u64>) -> Option<(u64, Placed)> {
+        let (base, last) = self.placed.range(..offsets.end).next_back()?;
+        (last.end > offsets.start).then_some((*base, *last))
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Placed {
     end: u64,
@@ -153,14 +161,18 @@ impl Ledger {
         Ok(())
     }
 
-    /// A frame with records was found in a group's log. Answers the number of its batch.
+    /// A frame with offsets was found in a group's log. Answers the number of its batch, or `None`
+    /// for offsets that a recovery has skipped.
     pub(super) fn found(
         &mut self,
         group: GroupId,
         frame: &Frame,
         seen: Seen,
-    ) -> Checked<BatchNumber> {
+    ) -> Checked<Option<BatchNumber>> {
         let offset = frame.base_offset.0;
+        if frame.kind == FrameKind::Lost && self.lineage(group).count() > 1 {
+            return Ok(None);
+        }
         let phantom = |what: &str| {
             broken(
                 Check::NoPhantom,
@@ -177,8 +189,7 @@ impl Ledger {
             return phantom("a batch that says that it stands elsewhere");
         }
         let number = BatchNumber(header.base_timestamp_ms.unsigned_abs());
-        let places = self.groups.get(&group);
-        let is_own = |of| of == group || places.is_some_and(|it| it.predecessors.contains(&of));
+        let is_own = |of| self.lineage(group).any(|(related, _)| related == of);
         match self.sent.get(&number) {
             Some(sent) if !is_own(sent.group) => return phantom("a batch of another group"),
             Some(sent) if sent.batch[SENT_FROM..] != frame.payload[SENT_FROM..] => {
@@ -188,7 +199,31 @@ impl Ledger {
             Some(_) => {}
         }
         self.place(group, offset, number, seen)?;
-        Ok(number)
+        Ok(Some(number))
+    }
+
+    /// The groups that `group` was recovered from, and then itself.
+    fn lineage(&self, group: GroupId) -> impl Iterator<Item = (GroupId, &Places)> {
+        let predecessors = self.groups.get(&group).into_iter();
+        let groups = predecessors.flat_map(|it| it.predecessors.iter().copied());
+        groups
+            .chain([group])
+            .filter_map(|group| Some((group, self.groups.get(&group)?)))
+    }
+
+    /// Fails if any group of a partition is known to have a batch at one of these `offsets`, which
+    /// `who` gives to new records.
+    pub(super) fn check_unused(&self, group: GroupId, offsets: Range<u64>, who: &str) -> Checked {
+        let is_related = |other: &GroupId| self.lineage(*other).any(|(it, _)| it == group);
+        let successors = self.groups.keys().copied().filter(is_related);
+        for (related, places) in successors.flat_map(|it| self.lineage(it)) {
+            if let Some((at, other)) = places.overlapping(&offsets) {
+                let (related, batch) = (related.0, other.batch.0);
+                let detail = format!("{who} gets {offsets:?}; group {related} had {batch} at {at}");
+                return broken(Check::OffsetGivenOnce, detail);
+            }
+        }
+        Ok(())
     }
 
     /// Frames were read from `log`. Those that compaction has rewritten are checked elsewhere.
@@ -217,11 +252,18 @@ impl Ledger {
     fn place(&mut self, group: GroupId, base: u64, number: BatchNumber, seen: Seen) -> Checked {
         let sent = &self.sent[&number];
         let (fate, end) = (sent.fate, base + sent.records);
+        let is_known = self
+            .groups
+            .get(&group)
+            .is_some_and(|it| it.by_batch.contains_key(&number));
+        // A batch that was sent to an earlier group is among the last ones of the kept replica.
+        // Those stay where they are, even if a lost leader had overruled them.
+        if sent.group == group && !is_known && self.lineage(group).count() > 1 {
+            self.check_unused(group, base..end, &format!("batch {}", number.0))?;
+        }
         let places = self.groups.entry(group).or_default();
-        let around = places.placed.range(..end).next_back();
-        if let Some((at, other)) = around
-            && other.end > base
-            && (*at != base || other.batch != number)
+        if let Some((at, other)) = places.overlapping(&(base..end))
+            && (at != base || other.batch != number)
         {
             return broken(
                 seen.promise(other.seen),

@@ -59,7 +59,9 @@ impl Options {
                 | Bug::OldBrokerAdmitted
                 | Bug::LevelRaisedUnasked,
             ) => options.administered = true,
-            Some(Bug::SilenceNotAwaited | Bug::RecoveryReportedEarly) => options.recovered = true,
+            Some(
+                Bug::SilenceNotAwaited | Bug::RecoveryReportedEarly | Bug::RecoveryReusesOffsets,
+            ) => options.recovered = true,
             Some(Bug::SchemaAppendedAnywhere | Bug::SchemasFromOwnReplica) => {
                 options.schemas = true
             }
@@ -72,6 +74,7 @@ impl Options {
                 | Bug::TailLeftOut
                 | Bug::StaleWithoutTail
                 | Bug::AbortedNotRebuilt
+                | Bug::RestoreReusesOffsets
                 | Bug::CollectedByNewestPoint
                 | Bug::UnreadPointTakenForEmpty,
             ) => options.backs_up = true,

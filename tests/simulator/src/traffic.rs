@@ -1,11 +1,15 @@
 //! What the simulated clients do: produce, read, trim.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use highwater_consensus::machine::Refusal;
 use highwater_consensus::{GroupId, Members, Outcome, ReplicaId};
 use highwater_coordinator as coordinator;
 use highwater_machines::{self as replica, GroupMachine};
 use highwater_partition::{self as partition, PartitionRole, ReadError, Response};
 use highwater_proto::ProducerId;
+use highwater_proto::loss::Losses;
 use highwater_storage::{Error as StorageError, Offset};
 
 use super::attempt::Attempt;
@@ -366,7 +370,7 @@ impl World {
                 format!("replica {} shows log start {start} above {high}", replica.0),
             );
         }
-        let from = start + at % (upto - start + 1);
+        let from = offset_to_read(at, start..upto, &shared.losses());
         let is_excused = node.is_excused;
         match log.read(Offset(from), Offset(upto), FETCH_BYTES) {
             Ok(read) => {
@@ -415,6 +419,7 @@ impl World {
         let replicas = self.placed.iter().filter(|placed| placed.group == group);
         let waits_for_all = self.clients.percent(60);
         let (mut lowest, mut leader) = (u64::MAX, None);
+        let mut losses = Arc::<Losses>::default();
         for placed in replicas {
             let process = self.nodes[placed.node.0].process.as_ref();
             let hosted = process.and_then(|process| process.hosted().get(&group));
@@ -426,12 +431,14 @@ impl World {
             }
             if leads {
                 leader = Some(placed.node);
+                losses = shared.map_or(losses, |shared| shared.losses());
             }
         }
         let Some(leader) = leader.filter(|_| (1..u64::MAX).contains(&lowest)) else {
             return;
         };
-        let to = Offset(self.clients.within(0..=lowest));
+        let records = self.clients.within(0..=losses.records_in(0..lowest));
+        let to = Offset(losses.after(0, records).min(lowest));
         self.ageing.trim_asked(group, to);
         self.next_attempt += 1;
         self.note(format_args!("group {} is to be trimmed to {to}", group.0));
@@ -440,6 +447,17 @@ impl World {
         self.schedule
             .after(MS, Event::Request(leader, self.next_attempt));
     }
+}
+
+/// The offset that a random number chooses among `offsets` and their end. Nearly all offsets of a
+/// recovered partition are skipped, so every other choice avoids them.
+fn offset_to_read(random: u64, offsets: Range<u64>, losses: &Losses) -> u64 {
+    if random.is_multiple_of(2) {
+        return offsets.start + random % (offsets.end - offsets.start + 1);
+    }
+    let records = losses.records_in(offsets.clone());
+    let offset = losses.after(offsets.start, random % (records + 1));
+    offset.min(offsets.end)
 }
 
 /// What a client makes of a refusal.

@@ -40,7 +40,7 @@ pub enum Check {
     NoPhantom,
     /// A batch is stored once, however often it was sent.
     StoredOnce,
-    /// No offset of a cached partition is given to a second batch, whatever is lost.
+    /// No offset is given to a second batch after a power loss, a recovery or a restore.
     OffsetGivenOnce,
     /// An acknowledged batch of a cached partition stays while a voter holds it.
     MostCompleteWins,

@@ -240,7 +240,7 @@ fn batches_are_whole(evidence: &Evidence<'_>, violations: &mut Vec<Violation>) {
 /// The final log has one record for each offset.
 fn final_log_is_dense(evidence: &Evidence<'_>, last: &FinalLog, violations: &mut Vec<Violation>) {
     let mut fail = |detail| violations.push(evidence.violation(Rule::Dense, detail));
-    let mut expected = last.log_start.0;
+    let mut expected = evidence.losses.next_used(last.log_start.0);
     for record in &last.records {
         if record.offset.0 != expected {
             fail(format!(
@@ -248,7 +248,7 @@ fn final_log_is_dense(evidence: &Evidence<'_>, last: &FinalLog, violations: &mut
                 record.offset
             ));
         }
-        expected = record.offset.0 + 1;
+        expected = evidence.losses.next_used(record.offset.0 + 1);
     }
     if expected != last.high_watermark.0 {
         fail(format!(

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use highwater_proto::Offset;
+use highwater_proto::loss::Losses;
 
 use super::{Circumstances, FinalLog, Rule, Violation};
 use crate::history::{
@@ -21,6 +22,8 @@ pub(super) struct Evidence<'a> {
     pub(super) expiring: bool,
     /// Leaders that were replaced may have gone on to answer readers.
     pub(super) lingering_leaders: bool,
+    /// The offsets that the partition has skipped.
+    pub(super) losses: Losses,
     /// Where each record was seen first, by those that read it.
     pub(super) seen: HashMap<Stamp, Offset>,
 }
@@ -51,6 +54,9 @@ impl<'a> Evidence<'a> {
         for evidence in &mut all {
             evidence.expiring = circumstances.expiring.contains(&evidence.place);
             evidence.lingering_leaders = circumstances.lingering_leaders;
+            if let Some(losses) = circumstances.losses.get(&evidence.place) {
+                evidence.losses = losses.clone();
+            }
             evidence.seen = evidence.first_sightings();
         }
         all
@@ -65,6 +71,7 @@ impl<'a> Evidence<'a> {
             last: None,
             expiring: false,
             lingering_leaders: false,
+            losses: Losses::default(),
             seen: HashMap::new(),
         })
     }

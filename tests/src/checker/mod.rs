@@ -31,10 +31,11 @@ mod progress;
 mod reads;
 mod violation;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use highwater_proto::Offset;
+use highwater_proto::loss::Losses;
 
 use crate::history::{History, Ledger, ReadOutcome, ReadRecord, SendOutcome};
 use crate::stamp::Place;
@@ -63,6 +64,8 @@ pub struct Circumstances {
     /// replaced. It may keep answering readers with what was committed while it led, and need not
     /// report newer records.
     pub lingering_leaders: bool,
+    /// The offsets that partitions have skipped in a recovery.
+    pub losses: BTreeMap<Place, Losses>,
 }
 
 /// Checks a history, and prints and returns what was checked.

@@ -50,7 +50,8 @@ fn page_is_contiguous(
     page: &Page,
     violations: &mut Vec<Violation>,
 ) {
-    let mut expected = read.from;
+    let next_used = |offset: u64| Offset(evidence.losses.next_used(offset));
+    let mut expected = next_used(read.from.0);
     let mut fail = |detail| violations.push(evidence.violation(Rule::Contiguous, detail));
     for record in &page.records {
         if record.offset != expected {
@@ -59,9 +60,9 @@ fn page_is_contiguous(
                 read.reader, read.from, record.offset
             ));
         }
-        expected = Offset(record.offset.0 + 1);
+        expected = next_used(record.offset.0 + 1);
     }
-    if page.next_offset != expected {
+    if next_used(page.next_offset.0) != expected {
         fail(format!(
             "reader {} asked for offset {}, got everything before {expected}, and was told to go \
              on at {}",

@@ -138,7 +138,7 @@ impl Api {
     ) -> Result<T, Failure> {
         match tokio::time::timeout(self.timeout, answer).await {
             Ok(answer) => Ok(answer?.into_inner()),
-            Err(_) => Err(Status::deadline_exceeded("no answer in time").into()),
+            Err(_) => Err(Status::deadline_exceeded("no response in time").into()),
         }
     }
 

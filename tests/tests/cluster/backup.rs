@@ -1,6 +1,7 @@
 //! Points, restores and the collector, with single brokers whose bucket is a directory.
 
 mod losses;
+mod new_cluster;
 mod restores;
 
 use std::collections::BTreeSet;
@@ -182,9 +183,16 @@ impl Site {
 
     /// Until the kept points have all been replaced.
     async fn turn_over(&self) {
-        for _ in 0..4 {
+        let first_new = take_point(&self.admin).await.number;
+        for _ in 0..3 {
             take_point(&self.admin).await;
         }
+        // Only periodic points displace periodic ones, which takes some of their intervals.
+        until("the old points to be replaced", async || {
+            let points = self.admin.points(None).await;
+            points.is_ok_and(|points| points.iter().all(|point| point.number >= first_new))
+        })
+        .await;
     }
 }
 
@@ -220,7 +228,8 @@ async fn a_restored_topic_keeps_the_objects_of_a_deleted_one_and_then_they_go() 
     site.restore(Restore::topic("t").named("copy")).await;
     site.admin.delete_topic("t", None).await.unwrap();
     site.turn_over().await;
-    site.refuses(Restore::topic("t"), "no point that").await;
+    site.refuses(Restore::topic("t"), "no restore point of")
+        .await;
     site.produce("copy", RECORDS..RECORDS + 1).await;
     assert_eq!(site.numbers("copy").await, Vec::from_iter(0..=RECORDS));
 

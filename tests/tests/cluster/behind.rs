@@ -168,7 +168,7 @@ fn a_coordinator_that_missed_more_than_the_log_keeps_takes_a_snapshot_and_counts
     scene.cluster.start(away).unwrap();
     wait_for("a snapshot", || {
         let log = scene.cluster.broker(away).log();
-        log.contains("began anew after a snapshot").then_some(())
+        log.contains("restarted after a snapshot").then_some(())
     });
     // Nothing is committed now without the one that was away.
     scene.cluster.kill(other).unwrap();

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::path::Path;
 
+use highwater_client::Record;
 use highwater_kit::cluster::Cluster;
 use highwater_kit::process::Broker;
 use highwater_kit::wait_for;
+use highwater_proto::loss::UNKNOWN_END_DISTANCE;
 use highwater_tests::data_files::{FileKind, copy_folder, files, flip_bit};
 use highwater_tests::workload::api::Api;
 
 use crate::cluster::damage::{assert_equal_replicas, replicas};
-use crate::cluster::recover::{lost_with, recover};
+use crate::cluster::recover::{client, lost_with, recover};
 use crate::cluster::scene::{BROKERS, Scene, calm, setup, wait_for_acks_in};
 
 /// The reasons of a broker's health findings.
@@ -182,6 +184,34 @@ fn a_broker_that_is_set_back_while_all_are_down_is_rebuilt() {
 }
 
 #[test]
+fn an_only_replica_that_is_set_back_gives_no_offset_twice() {
+    let mut scene = Scene::steady(BROKERS);
+    let place = scene.topic_with("events", 1, 1, &[])[0];
+    let (victim, client) = (scene.leader(place), client(&scene));
+    let send = |scene: &Scene| {
+        scene.runtime.block_on(async {
+            let producer = client.producer().build().unwrap();
+            let delivery = producer.send(Record::to("events").value("a")).await;
+            delivery.unwrap().await.unwrap().offset
+        })
+    };
+    assert_eq!(send(&scene), 0);
+    let backup = tempfile::tempdir().unwrap();
+    let copy = backup.path().join("copy");
+    let data_dir = scene.cluster.broker(victim).data_dir().to_owned();
+    scene.cluster.kill(victim).unwrap();
+    copy_folder(&data_dir, &copy).unwrap();
+    scene.cluster.start(victim).unwrap();
+    assert_eq!(send(&scene), 1);
+
+    scene.cluster.kill(victim).unwrap();
+    fs::remove_dir_all(&data_dir).unwrap();
+    copy_folder(&copy, &data_dir).unwrap();
+    scene.cluster.start(victim).unwrap();
+    assert!(send(&scene) > UNKNOWN_END_DISTANCE);
+}
+
+#[test]
 fn a_learner_restarts_beside_an_idle_sole_voter() {
     let mut cluster = Cluster::started(&setup(), 2).unwrap();
     cluster.kill(2).unwrap();
@@ -309,5 +339,13 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     scene.cluster.kill(1).unwrap();
     scene.cluster.start(1).unwrap();
     wait_for_acks_in(&load, &places, 50);
-    load.judge(&calm());
+    let mut circumstances = calm();
+    for (index, place) in (0..).zip(&places) {
+        let losses = wait_for("its losses", || {
+            scene.runtime.block_on(admin.losses("events", index)).ok()
+        });
+        assert!(!losses.is_empty());
+        circumstances.losses.insert(*place, losses);
+    }
+    load.judge(&circumstances);
 }

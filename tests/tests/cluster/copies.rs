@@ -18,7 +18,7 @@ use crate::cluster::scene::{BROKERS, Scene, calm, lingering, setup, wait_for_ack
 
 /// Stops all brokers and copies their data directories. The copies have other ports, and seeds that
 /// name only each other.
-fn stop_and_copy(live: &mut Scene) -> Scene {
+pub(crate) fn stop_and_copy(live: &mut Scene) -> Scene {
     let numbers = live.cluster.numbers();
     let copies = Cluster::new(&setup(), numbers.max().unwrap()).unwrap();
     for number in live.cluster.numbers() {
@@ -92,7 +92,7 @@ fn run_fork(copies: &Scene, numbers: &[u32], more: &[&str]) -> Finished {
 }
 
 /// Runs `highwater-broker fork`. The id of the new cluster.
-fn fork(copies: &Scene, numbers: &[u32], more: &[&str]) -> String {
+pub(crate) fn fork(copies: &Scene, numbers: &[u32], more: &[&str]) -> String {
     let done = run_fork(copies, numbers, more);
     assert!(done.status.success(), "{}", done.stderr);
     let mut lines = done.stdout.lines();

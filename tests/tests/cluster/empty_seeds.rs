@@ -108,7 +108,7 @@ fn seeds_that_come_back_empty_found_nothing_beside_the_cluster_and_find_back_int
     for seed in SEEDS {
         let log = scene.cluster.broker(seed).log();
         let this_run = log.rsplit("--- start ").next().unwrap();
-        assert!(!this_run.contains("cluster founded"), "{this_run}");
+        assert!(!this_run.contains("cluster bootstrapped"), "{this_run}");
     }
 
     // The documented recovery: the controllers are permanently lost, and so are

@@ -18,6 +18,7 @@ mod freeze;
 mod group_processes;
 mod groups;
 mod identity;
+mod ids;
 mod kill;
 mod moves;
 mod object_storage;

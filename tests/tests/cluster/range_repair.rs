@@ -355,7 +355,7 @@ fn damage_that_no_replica_in_reach_can_repair_is_critical_and_outlives_a_restart
     }
     filled.scene.cluster.kill(3).unwrap();
     let [found] = &filled.scrub(1)[..] else {
-        panic!("one range is damaged")
+        panic!("one range is corrupt")
     };
     assert!(found.contains(&(EARLY as u64)), "{found:?}");
     let finding = filled.critical_finding("Start brokers 3");
@@ -416,7 +416,7 @@ fn a_loss_that_was_accepted_in_one_log_spreads_to_no_other() {
         let data_dir = filled.scene.cluster.broker(lossy).data_dir();
         fs::remove_file(&files(data_dir, FileKind::Segment(other)).unwrap()[0]).unwrap();
         let refusal = filled.accept_loss(lossy, &["--log", "999"]).unwrap_err();
-        assert!(refusal.contains("no log 999 is damaged"), "{refusal}");
+        assert!(refusal.contains("no log 999 is corrupt"), "{refusal}");
         let accepted = filled.accept_loss(lossy, &["--log", log]).unwrap();
         assert!(accepted.contains("the loss is accepted"), "{accepted}");
         assert!(!accepted.contains(&other.topic.to_string()), "{accepted}");
@@ -444,6 +444,7 @@ fn a_loss_on_all_replicas_costs_no_other_record_of_its_segment() {
     wait_for("the record to be back", restored);
 
     // The others take over the accepted loss only where they lack the records too.
+    filled.lead(2);
     filled.while_stopped(1, |filled| {
         filled.damage(1, EARLY);
         let refusal = filled.accept_loss(1, &[]).unwrap_err();
@@ -457,6 +458,9 @@ fn a_loss_on_all_replicas_costs_no_other_record_of_its_segment() {
         wait_for("a repair", is_repaired);
         assert!(filled.find(broker, EARLY).is_some(), "broker {broker}");
     }
+    let scene = &filled.scene;
+    let losses = scene.runtime.block_on(scene.admin().losses("events", 0));
+    assert!(losses.unwrap().epoch() > RECORDS as u64);
 }
 
 #[test]

@@ -225,7 +225,9 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
     assert_eq!(damaged, 2);
     scene.cluster.start(3).unwrap();
     let told = wait_for("findings", || {
-        let told = findings(&scene, "LOG_DAMAGED");
+        let mut told = findings(&scene, "LOG_DAMAGED");
+        // A broker that has just started does not know the other replicas yet.
+        told.retain(|finding| !finding.message.contains("look again in a moment"));
         (told.len() == damaged).then_some(told)
     });
     for finding in &told {
@@ -240,14 +242,20 @@ fn one_of_two_replicas_that_lacks_unapplied_entries_is_given_up_by_the_command_t
         );
     }
     // The broker is up and reports its replicas as unusable, so no operator has to name it.
-    let doomed = wait_for("partitions that have lost broker 3 alone", || {
+    wait_for("partitions that have lost broker 3 alone", || {
         let doomed = lost(&scene, &admin);
         let is_so = doomed.len() == damaged && doomed.iter().all(|at| at.lost == [3]);
-        is_so.then_some(doomed)
+        is_so.then_some(())
     });
-    for partition in &doomed {
-        recover(&scene, &admin, partition);
-    }
+    // A recovery is refused until the old leader has stepped down, so it may have to be repeated.
+    wait_for("the recovery of both partitions", || {
+        for partition in lost(&scene, &admin) {
+            recover(&scene, &admin, &partition);
+        }
+        let described = scene.runtime.block_on(admin.topic("events")).ok()?;
+        let mut partitions = described.partitions.iter();
+        partitions.all(|at| !at.replicas.contains(&3)).then_some(())
+    });
     wait_for_acks_in(&load, &places, 50);
     wait_for("replicas that can be made anew", || {
         let growing = admin.reassign(Reassignment::replication_factor("events", REPLICAS));
@@ -376,7 +384,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     assert!(log.contains("log_end_offset=30"), "{log}");
 
     // The producer hears of the loss once: what it sends comes after records that are not there.
-    // Then it continues, and reuses the offsets of the lost records.
+    // Then it continues, far beyond the offsets of the lost records.
     let told = scene.runtime.block_on(async {
         let record = Record::to("events").value("not stored");
         producer.send(record).await.unwrap().await.unwrap_err()
@@ -384,7 +392,8 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
     assert_eq!(told.reason(), Reason::OutOfOrderSequenceNumber);
     assert!(told.is_definite(), "{told}");
     let after = named("after", 10);
-    assert_eq!(send(&scene, &producer, &after)[0], 30);
+    let first = send(&scene, &producer, &after)[0];
+    assert!(first >= 30 + highwater_proto::loss::UNKNOWN_END_DISTANCE);
     for broker in &doomed {
         scene.cluster.start(*broker).unwrap();
     }
@@ -398,7 +407,7 @@ fn what_only_the_lost_majority_held_is_named_given_up_and_never_comes_back() {
         told.is_empty().then_some(())
     });
     let more = named("more", 10);
-    assert_eq!(send(&scene, &producer, &more)[9], 49);
+    assert_eq!(send(&scene, &producer, &more)[9], first + 19);
     let expected = [before, after, more].concat();
     assert_eq!(values(&scene, &client, expected.len()), expected);
 }

@@ -168,7 +168,12 @@ impl Workers {
         while done < produced {
             done = wait_for("more input to be committed", || {
                 let offsets = self.scene.runtime.block_on(admin.committed_offsets("copy"));
-                let committed: u64 = offsets.ok()?.values().map(|offset| offset.0).sum();
+                let mut committed = 0;
+                for (at, offset) in offsets.ok()? {
+                    let losses = admin.losses(&at.topic, at.partition);
+                    let losses = self.scene.runtime.block_on(losses).ok()?;
+                    committed += losses.records_in(0..offset.0);
+                }
                 (committed > done).then_some(committed)
             });
         }

@@ -137,7 +137,7 @@ fn outcome_on(copy: &Path, original: &Original, context: &str) -> Outcome {
         let log = broker.log();
         let told = log.lines().last().unwrap_or_default();
         assert!(told.starts_with("error: "), "{context}: {log}");
-        assert!(log.contains("damaged"), "{context}: {log}");
+        assert!(log.contains("corrupt"), "{context}: {log}");
         println!("{context}: {told}");
         return Outcome::Refused;
     }
@@ -289,8 +289,9 @@ fn a_partition_goes_on_without_records_on_both_sides_of_its_checkpoint() {
     repair(&broker, broker.data_dir());
     broker.start().unwrap();
     assert_eq!(
-        append_one(&Scene::around(broker), victim.place),
-        victim.high_watermark
+        append_one(&Scene::around(broker), victim.place).0,
+        victim.high_watermark.0 + 1,
+        "the repair skips one offset"
     );
 }
 
@@ -374,7 +375,7 @@ fn inspect_shows_what_is_there() {
     }
     let topic = original.victim.place.topic.to_string();
     assert!(text.contains(&topic), "{topic} is not in:\n{text}");
-    assert!(text.ends_with("verdict: nothing is lost\n"), "{text}");
+    assert!(text.ends_with("result: nothing is lost\n"), "{text}");
 }
 
 #[test]
@@ -390,7 +391,7 @@ fn inspect_fails_for_the_damage_that_repair_finds() {
     let inspected = run("inspect");
     assert_eq!(inspected.status.code(), Some(1), "{inspected:?}");
     assert_eq!(run("inspect").stdout, inspected.stdout, "nothing changes");
-    let (_, verdict) = inspected.stdout.split_once("verdict: damaged\n").unwrap();
+    let (_, verdict) = inspected.stdout.split_once("result: corrupt\n").unwrap();
     assert!(verdict.contains("are lost, with offsets"), "{verdict}");
     let consequences = "  it holds partition 0 of topic victim\n\
         transactional producers must be restarted, and give up their open transactions\n";
@@ -444,5 +445,9 @@ fn repair_gives_up_what_is_lost_and_nothing_else() {
     // The partition takes records again, behind everything that was there.
     let latest = scene.call(|| scene.api.latest(place)).unwrap();
     assert_eq!(latest, original.victim.high_watermark);
-    assert_eq!(append_one(&scene, place), original.victim.high_watermark);
+    // The repair has skipped one offset, which changes the loss epoch.
+    assert_eq!(
+        append_one(&scene, place).0,
+        original.victim.high_watermark.0 + 1
+    );
 }

@@ -106,7 +106,7 @@ fn setup_on(disk: &SmallDisk) -> Setup {
 
 /// Waits until a writer that sends everything once was refused for want of space.
 fn wait_for_refusal(load: &Load) {
-    load.wait_for("a batch that the disk has no room for", |ledger| {
+    load.wait_for("a batch that the disk has no space for", |ledger| {
         ledger.sends.iter().any(|send| {
             matches!(&send.outcome, Some((_, SendOutcome::Refused { reason }))
                 if reason == Reason::DiskFull.name())

@@ -43,7 +43,7 @@ async fn only_the_health_check_and_the_login_are_open() {
             {
                 let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
                 assert!(
-                    refusal(call(&path).await).contains("requires a login"),
+                    refusal(call(&path).await).contains("requires authentication"),
                     "{path}"
                 );
             }

@@ -141,7 +141,10 @@ async fn methods_that_are_off_and_malformed_headers_are_refused() {
     }
 
     let open = builder("").start().await.unwrap();
-    assert!(refusal(log_in(&open, Credentials::scram("ada", "old")).await).contains("no logins"));
+    assert!(
+        refusal(log_in(&open, Credentials::scram("ada", "old")).await)
+            .contains("no authentication")
+    );
 }
 
 #[tokio::test]

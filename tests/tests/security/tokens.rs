@@ -116,7 +116,7 @@ async fn known_keys_outlast_a_broken_issuer_by_a_day() {
             Some("HTTP/1.0 302 Found\r\nlocation: /other\r\n\r\n".into()),
             "302 Found",
         ),
-        (None, "no answer in 5 s"),
+        (None, "no response in 5 s"),
         (Some(String::new()), "connection closed"),
     ] {
         provider.answer(response);

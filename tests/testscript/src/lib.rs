@@ -1,6 +1,8 @@
 //! Scripts with their expected output: commands, a line `---`, the output, an empty line; and so
 //! on. Lines that begin with `#` are comments.
 
+pub mod pages;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
 

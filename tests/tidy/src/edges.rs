@@ -15,11 +15,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ("highwater-tidy", &[]),
     (
         "highwater-consensus",
-        &[
-            "highwater-proto",
-            "highwater-storage",
-            "highwater-testscript",
-        ],
+        &["highwater-proto", "highwater-storage"],
     ),
     ("highwater-access", &["highwater-auth", "highwater-proto"]),
     ("highwater-topic", &["highwater-proto"]),
@@ -34,7 +30,6 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-consensus",
             "highwater-proto",
             "highwater-storage",
-            "highwater-testscript",
             "highwater-topic",
         ],
     ),
@@ -56,7 +51,6 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-kafka",
             "highwater-proto",
             "highwater-storage",
-            "highwater-testscript",
             "highwater-topic",
         ],
     ),
@@ -86,7 +80,6 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-consensus",
             "highwater-proto",
             "highwater-storage",
-            "highwater-testscript",
         ],
     ),
     (
@@ -128,7 +121,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         "highwater-formats",
         &["highwater-client", "highwater-terminal"],
     ),
-    ("highwater-streams-plan", &[]),
+    ("highwater-streams-plan", &["highwater-proto"]),
     // The broker, the commands and the kit are for its tests only.
     (
         "highwater-streams",
@@ -302,8 +295,10 @@ fn crates_depend_only_downward() {
         seen += 1;
         for dependency in package["dependencies"].as_array().expect("dependencies") {
             let target = dependency["name"].as_str().expect("name");
+            let is_for_tests = target == "highwater-testscript" && dependency["kind"] == "dev";
             // A crate depends on itself to give its own tests a feature.
-            let is_allowed = target == name || edges.iter().any(|edge| edge == target);
+            let is_allowed =
+                target == name || is_for_tests || edges.iter().any(|edge| edge == target);
             if target.starts_with("highwater") && !is_allowed {
                 wrong.push(format!("{name} -> {target}"));
             }

@@ -3,6 +3,7 @@
 #![cfg(test)]
 
 mod edges;
+mod guides;
 mod purity;
 mod targets;
 
@@ -279,14 +280,14 @@ fn pages_in(folders: &[&str]) -> Vec<(String, String)> {
 }
 
 #[test]
-fn the_readme_links_every_page_of_the_manual() {
-    let readme = std::fs::read_to_string(root().join("README.md")).expect("README.md");
+fn the_index_links_every_page_of_the_manual() {
+    let index = std::fs::read_to_string(root().join("docs/README.md")).expect("docs/README.md");
     let wrong: Vec<_> = pages_in(&[GUIDES, &["docs/reference", "docs/internals"]].concat())
         .into_iter()
         .map(|(name, _)| name)
-        .filter(|name| !readme.contains(&format!("]({name})")))
+        .filter(|name| !index.contains(&format!("]({})", name.trim_start_matches("docs/"))))
         .collect();
-    assert!(wrong.is_empty(), "not in the README's table: {wrong:?}");
+    assert!(wrong.is_empty(), "not in docs/README.md: {wrong:?}");
 }
 
 #[test]

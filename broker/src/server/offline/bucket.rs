@@ -37,14 +37,15 @@ pub(super) fn describe(path: &Path, detail: Detail) -> anyhow::Result<Vec<String
         Err(as_root) => of_objects(bytes.into(), detail).map_err(|as_chunk| {
             if let Some(part) = part_of_point(path) {
                 return anyhow!(
-                    "{name} is not checked: by its name it holds {part} of a point, and the \
-                     checksum is in that point's root. To check it in the bucket: highwater remote \
-                     restore --dry-run for an image, highwater remote verify for entries"
+                    "{name} is not checked: by its name it holds {part} of a restore point, and \
+                     the checksum is in that restore point's root. To check it in the bucket: \
+                     highwater remote restore --dry-run for an image, highwater remote verify for \
+                     entries"
                 );
             }
             anyhow!(
-                "{name} is damaged, or another kind of file. As a chunk or a page: {as_chunk}. As \
-                 the root of a point: {as_root}"
+                "{name} is corrupt, or another kind of file. As a chunk or a page: {as_chunk}. As \
+                 the root of a restore point: {as_root}"
             )
         }),
     }
@@ -60,9 +61,10 @@ fn part_of_point(path: &Path) -> Option<&'static str> {
 }
 
 fn of_root(root: &Root) -> Vec<String> {
-    let exact = match root.flaws.is_empty() {
-        true => "exact",
-        false => "not exact",
+    let exact = if root.flaws.is_empty() {
+        "consistent"
+    } else {
+        "inconsistent"
     };
     let mut lines = vec![
         format!("root of {}: {exact}", root.id),
@@ -140,7 +142,7 @@ mod tests {
         for (name, words) in [
             ("image-1", "the controller's image"),
             ("entries-1", "the partitions' entries"),
-            ("other-1", "is damaged"),
+            ("other-1", "is corrupt"),
         ] {
             let path = folder.path().join(name);
             std::fs::write(&path, b"part").unwrap();

@@ -16,16 +16,16 @@ use super::{Stopped, config_variable, is_confirmed, open_directory};
 /// Options of `fork`.
 #[derive(Debug, Args)]
 pub(crate) struct Fork {
-    /// A copy of a data directory; repeat it for each copy on this machine
+    /// A copy of a data directory; repeat the option for each copy on this machine
     #[arg(long = "data-dir", value_name = "DIR", required = true)]
     data_dirs: Vec<String>,
-    /// The id that this command printed for the other copies; by default a new one
+    /// The cluster id that this command printed for the other copies [default: a new id]
     #[arg(long, value_name = "CLUSTER")]
     cluster_id: Option<Uuid>,
-    /// TOML file that the brokers are configured by
+    /// TOML configuration file of the brokers
     #[arg(long, value_name = "FILE", env = config_variable())]
     config: Option<PathBuf>,
-    /// Do not ask on a terminal
+    /// Do not ask for confirmation on a terminal
     #[arg(long)]
     yes: bool,
 }

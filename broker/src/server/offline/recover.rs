@@ -25,7 +25,7 @@ pub(crate) struct Recover {
     /// Make this broker join the recovered cluster with this id
     #[arg(long, value_name = "CLUSTER")]
     follow: Option<Uuid>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     yes: bool,
 }
@@ -119,7 +119,7 @@ fn check_successor(own: Uuid, here: Option<Origin>, cluster: Uuid) -> anyhow::Re
             "warning: the controller's log here is newer than the one from which {cluster} was \
              recovered, and following discards it. If that cluster has not been started yet, run \
              `recover --accept-loss` here, and let the others follow. Otherwise check the \
-             retention of its topics, its users and its rules before you start this broker"
+             retention of its topics, its users and its ACLs before you start this broker"
         );
     }
     Ok(())
@@ -154,12 +154,12 @@ fn summary(own: Uuid, logs: &ControllerLogs) -> anyhow::Result<String> {
         "cluster {own}: the controller's log here ends with entry {last} of term \
          {term}\ncontrollers: brokers {}; other brokers: {}\nWhat other controllers acknowledged \
          after that entry is lost: topics that were created, changed or deleted since, replicas \
-         that were moved, brokers that came or went, and changes of users, passwords, access \
-         rules and quotas. A shorter retention may be back, so the recovered cluster deletes no \
-         records until you have checked the topics' configs and run `highwater cluster config \
-         unset upkeep.retention`. If several brokers remain, use the one whose entry has the \
-         highest term, and then the highest number. Stop all others first, and never restart one \
-         without --follow: together they could still form the old cluster.",
+         that were moved, brokers that came or went, and changes of users, passwords, ACLs and \
+         quotas. A shorter retention may be back, so the recovered cluster deletes no records \
+         until you have checked the topics' configs and run `highwater cluster config unset \
+         upkeep.retention`. If several brokers remain, use the one whose entry has the highest \
+         term, and then the highest number. Stop all others first, and never restart one without \
+         --follow: together they could still form the old cluster.",
         numbers(voters),
         numbers(others)
     ))

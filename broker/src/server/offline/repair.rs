@@ -13,19 +13,21 @@ use super::{Stopped, is_confirmed};
 pub(crate) struct AcceptLoss {
     #[command(flatten)]
     stopped: Stopped,
-    /// Accept the loss; without this flag it is only shown
+    /// Carry out the repair; without this flag the command only shows what would be lost
     #[arg(long)]
     accept_loss: bool,
-    /// Also in the logs of --log that have other replicas. Only if those replicas are lost too
+    /// Also repair the logs given with --log that have other replicas. Use this only if those
+    /// replicas are lost too
     #[arg(long)]
     include_replicated: bool,
-    /// Only this log, which `highwater cluster health` names; may be repeated [default: all]
+    /// Repair only this log, as reported by `highwater cluster health`; may be repeated [default:
+    /// all]
     #[arg(long = "log", value_name = "ID")]
     logs: Vec<u64>,
-    /// Commit this transaction, which the command shows as in doubt; may be repeated
+    /// Commit this transaction, whose outcome the command reports as lost; may be repeated
     #[arg(long, value_name = "LOG:OFFSET", value_parser = log_and_offset)]
     committed: Vec<(LogId, Offset)>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, requires = "accept_loss")]
     yes: bool,
 }
@@ -40,7 +42,7 @@ impl AcceptLoss {
         for named in &self.logs {
             anyhow::ensure!(
                 plan.findings().iter().any(|one| one.log.0 == *named),
-                "no log {named} is damaged here, so no loss was accepted; without --log, this \
+                "no log {named} is corrupt here, so no loss was accepted; without --log, this \
                  command lists those that are"
             );
         }
@@ -157,7 +159,7 @@ fn show(plan: &Repair, spared: &[(Finding, Replicated)], image: Option<&ClusterI
             }
             Replicated::Moving => println!(
                 "  it is being moved, so it is not repaired, whatever the flags: the new replicas \
-                 may have what is lost. Start their brokers and this one. If that does not mend \
+                 may have what is lost. Start their brokers and this one. If that does not fix \
                  it, `highwater cluster health` says what does"
             ),
             Replicated::CancelledMove => println!(
@@ -211,8 +213,8 @@ fn settle(
     }
     for log in &settlement.unsettled {
         println!(
-            "log {log}: no transaction can be ended without the other replicas. One that has lost \
-             its end gets the outcome of its producer's next one"
+            "log {log}: no transaction can be ended, because a change of its members is lost. One \
+             that has lost its end gets the outcome of its producer's next one"
         );
     }
     if let Some((log, first)) = unknown.first() {
@@ -228,8 +230,8 @@ fn settle(
 fn warn(survey: &Survey<'_>) {
     if survey.adopts() {
         println!(
-            "where a creation is lost, a damaged file loses all behind its damage: copy the log's \
-             directory first to keep that"
+            "if a log's creation is lost, a corrupt file loses everything after the corruption: to \
+             keep that data, copy the log's directory first"
         );
     }
 }
@@ -237,7 +239,7 @@ fn warn(survey: &Survey<'_>) {
 fn advise(aftermath: &Aftermath, fences_producers: bool) {
     if aftermath.loses_configs {
         println!(
-            "recent changes of topics, users and rules may be undone. An earlier retention would \
+            "recent changes of topics, users and ACLs may be undone. An earlier retention would \
              delete records, so retention stays off until you have checked the configs of all \
              topics and run `highwater cluster config unset upkeep.retention`"
         );
@@ -245,8 +247,8 @@ fn advise(aftermath: &Aftermath, fences_producers: bool) {
     if aftermath.loses_commits {
         println!(
             "recent commits of consumer groups may be undone, also those of transactions whose \
-             records stay. The groups then process some records again. A streams app counts them \
-             twice, unless you restore a savepoint or run `highwater app reset`"
+             records stay. The groups then process some records again. A streams app halts until \
+             you run `highwater app restore`, `reset` or `resume`"
         );
     }
     if aftermath.loses_commits || fences_producers {
@@ -256,6 +258,13 @@ fn advise(aftermath: &Aftermath, fences_producers: bool) {
         println!(
             "stop all transactional producers before you start the broker. They cannot be fenced \
              from here, and one could commit records that it had aborted, or only a part"
+        );
+    }
+    for log in &aftermath.out_of_group {
+        println!(
+            "log {log} will not vote beside its other replicas again. It is rebuilt from them if \
+             they have a majority. Otherwise, `highwater cluster recover --keep {log}` continues \
+             with it; you can run that before or after this repair"
         );
     }
     if aftermath.needs_recovery {

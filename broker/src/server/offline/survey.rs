@@ -57,8 +57,9 @@ impl<'a> Survey<'a> {
                 Some(_) => unusable.push(format!(
                     "{name} is lost: the files in {} cannot be read, are compacted, or do not \
                      show which replicas it had, as after a recovery or a restore. If `highwater \
-                     topic describe` shows no other replica, move that directory elsewhere for \
-                     good and run `repair` again: the partition then begins empty",
+                     topic describe` shows no other replica, move only the .segment files out of \
+                     that directory and run `repair` again: the partition then continues without \
+                     its records",
                     creation.spec.directory
                 )),
                 // A crash has undone its creation, and the start repeats that.

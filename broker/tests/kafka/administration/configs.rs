@@ -70,26 +70,6 @@ async fn every_topic_config_of_kafka_is_described_as_there_and_can_be_set() {
     assert_eq!(overrides(&mut kafka).await.len(), edits.len());
 }
 
-#[test]
-fn the_manual_lists_every_topic_config_as_honoured_or_stored_only() {
-    let page = include_str!("../../../../docs/reference/kafka-administration.md");
-    for key in highwater_topic::config_keys::all() {
-        let heading = if key.is_honoured() {
-            "Honoured"
-        } else {
-            "Stored only"
-        };
-        let section = page
-            .split("## ")
-            .find(|section| section.starts_with(heading));
-        assert!(
-            section.unwrap().contains(&format!("`{}`", key.name)),
-            "{}",
-            key.name
-        );
-    }
-}
-
 #[tokio::test]
 async fn lists_are_edited_by_item_and_keep_their_order() {
     let (_broker, mut kafka) = start().await;

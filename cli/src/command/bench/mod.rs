@@ -15,14 +15,32 @@ use highwater_commands::interrupts::Interrupts;
 
 /// The benchmarks.
 #[derive(Debug, Subcommand)]
+#[command(mut_subcommands = with_example)]
 pub(crate) enum Command {
-    /// Measure the limits of this machine: syncs, sequential writes and reads, loopback
+    /// Measure the limits of this machine: disk syncs, sequential writes and reads, and loopback
+    #[command(after_help = "\
+Examples:
+  highwater bench disk --data-dir /var/lib/highwater")]
     Disk(DiskOptions),
     #[command(flatten)]
     Broker(Box<Workload>),
     /// The broker of an embedded benchmark
     #[command(hide = true)]
     Serve(serve::Options),
+}
+
+/// Adds an example to the workloads, whose options `highwater-bench` defines.
+fn with_example(command: clap::Command) -> clap::Command {
+    let name = command.get_name();
+    let options = match name {
+        "produce" => "--embedded --record-size 100 --partitions 12 --duration 30s",
+        "consume" => "--embedded --fill-size 256MiB --partitions 4 --consumers 2",
+        "latency" => "--write-caching --rate 10000 --brokers broker-1:7410",
+        "transactions" => "--embedded --per-transaction 1000",
+        _ => return command,
+    };
+    let example = format!("Examples:\n  highwater bench {name} {options}");
+    command.after_help(example)
 }
 
 /// Runs a benchmark.

@@ -15,11 +15,11 @@ const DEFAULT_PORT: u16 = 9092;
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Options {
-    /// Where Kafka's clients connect [default: 127.0.0.1:9092; with --listen any free port]
+    /// Address of the Kafka listener [default: 127.0.0.1:9092; with --listen, a free port]
     #[arg(long, value_name = "HOST:PORT")]
     kafka_listen: Option<String>,
 
-    /// Open no port for Kafka's clients
+    /// Do not open the Kafka listener
     #[arg(long, conflicts_with = "kafka_listen")]
     no_kafka: bool,
 }
@@ -40,7 +40,7 @@ impl Options {
         let mut first = match TcpListener::bind(address) {
             Ok(socket) => Some(socket),
             Err(error) => {
-                let why = format!("cannot listen for Kafka's clients at {address}: {error}");
+                let why = format!("cannot listen for Kafka clients at {address}: {error}");
                 let remedy = "take any free port: --kafka-listen 127.0.0.1:0";
                 if self.kafka_listen.is_some() {
                     return Err(Failure::new(CANNOT_START, why).remedy(remedy));
@@ -63,7 +63,7 @@ impl Options {
     }
 }
 
-/// The line that tells users where Kafka's clients connect; empty if they cannot.
+/// The line that tells users where Kafka clients connect; empty if they cannot.
 pub(super) fn bootstrap_servers(brokers: &[Broker]) -> String {
     let addresses = brokers.iter().filter_map(Broker::kafka_address);
     let addresses: Vec<_> = addresses.map(|address| address.to_string()).collect();
@@ -71,7 +71,7 @@ pub(super) fn bootstrap_servers(brokers: &[Broker]) -> String {
         return String::new();
     }
     format!(
-        "Kafka's clients connect with bootstrap.servers={}\n",
+        "Kafka clients connect with bootstrap.servers={}\n",
         addresses.join(",")
     )
 }

@@ -43,21 +43,30 @@ const CANNOT_START: &str = "cannot start a broker";
 
 /// Options of `highwater dev`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+When the cluster is ready, the command prints `ready HOST:PORT` on stdout. Stop it with Ctrl-C.
+
+Examples:
+  # Start one broker that keeps its data in ./highwater-data
+  highwater dev
+  # Start three brokers that keep their data in memory
+  highwater dev -n 3 --ephemeral")]
 pub(crate) struct Options {
-    /// Where to keep the data; created if missing
+    /// Data directory; created if missing
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data_dir: PathBuf,
 
-    /// Keep the data in memory, at most 1 GiB; it goes away when the brokers stop
+    /// Keep the data in memory, up to 1 GiB. The data is lost when the brokers stop
     #[arg(long, conflicts_with = "data_dir")]
     ephemeral: bool,
 
-    /// Where clients connect (to the first broker, if there are several); port 0 takes any free
-    /// port
+    /// Address of the client listener (of the first broker, if there are several); port 0 selects a
+    /// free port
     #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_LISTEN)]
     listen: String,
 
-    /// Where probes and Prometheus connect [default: 127.0.0.1:7412; with --listen any free port]
+    /// Address for probes and Prometheus metrics [default: 127.0.0.1:7412; with --listen, a free
+    /// port]
     #[arg(long, value_name = "HOST:PORT")]
     http_listen: Option<String>,
 
@@ -67,7 +76,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     web: web::Options,
 
-    /// Number of brokers, which form one cluster
+    /// Number of brokers in the cluster
     #[arg(
         short = 'n',
         value_name = "COUNT",

@@ -13,12 +13,12 @@ const DEFAULT_PORT: u16 = 8081;
 #[derive(Debug, Args)]
 #[group(skip)]
 pub(super) struct Options {
-    /// Where the console and the HTTP API are [default: 127.0.0.1:8081; with --listen, or if that
-    /// is taken, any free port]
+    /// Address of the web console and the HTTP API [default: 127.0.0.1:8081; a free port with
+    /// --listen or if 8081 is in use]
     #[arg(long, value_name = "HOST:PORT")]
     web_listen: Option<String>,
 
-    /// Open no port for the console and the HTTP API
+    /// Do not serve the web console and the HTTP API
     #[arg(long, conflicts_with = "web_listen")]
     no_web: bool,
 }

@@ -45,7 +45,7 @@ impl LimitConfigs {
         };
         let config = |name: &str| topic.configs.get(name).map_or("", String::as_str);
         let mut limits = Self {
-            is_compacted: config("cleanup.policy").contains("compact"),
+            is_compacted: highwater_proto::compacts(config("cleanup.policy")),
             ..Self::default()
         };
         // Otherwise the broker compresses the batch again, to a size that is not known here.

@@ -14,7 +14,7 @@ use highwater_commands::failure::Failure;
 pub(crate) enum Command {
     /// Run a command for each record, as a worker of a share group
     Work(work::Options),
-    /// Show the records that a share group has given up, or replay or discard them
+    /// List, replay or discard the dead letters of a share group
     Dead(dead_letters::Options),
 }
 

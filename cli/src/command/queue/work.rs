@@ -26,23 +26,25 @@ const RELEASE_TIME: Duration = Duration::from_secs(3);
 /// Options of `highwater queue work`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command gets the record's value on stdin, and the variables HIGHWATER_TOPIC,
-HIGHWATER_PARTITION, HIGHWATER_OFFSET, HIGHWATER_KEY and HIGHWATER_DELIVERY_COUNT.
-Its status 0 accepts the record, 65 rejects it, and any other releases it for a retry.
+The command receives the record's value on stdin, and the variables HIGHWATER_TOPIC, \
+HIGHWATER_PARTITION, HIGHWATER_OFFSET, HIGHWATER_KEY and HIGHWATER_DELIVERY_COUNT. Exit status 0 \
+accepts the record, 65 rejects it, and any other status releases it for a retry.
 
 Examples:
+  # Send each record of the topic emails, as a worker of the group mail
   highwater queue work mail emails -- sendmail -t
+  # Run eight jobs at a time, and exit when the queue is empty
   highwater queue work thumbs images -j 8 -e -- sh -c 'convert - \"$HIGHWATER_OFFSET.png\"'")]
 pub(crate) struct Options {
     /// Id of the share group
     #[arg(value_name = "GROUP", add = group_names::completer())]
     group: String,
 
-    /// The topics to take records from
+    /// Topics to read records from
     #[arg(value_name = "TOPIC", required = true, add = topic_names::completer())]
     topics: Vec<String>,
 
-    /// The program and its arguments; no shell reads them
+    /// The program and its arguments, which are run without a shell
     #[arg(value_name = "COMMAND", required = true, last = true)]
     command: Vec<OsString>,
 
@@ -51,21 +53,21 @@ pub(crate) struct Options {
     #[arg(value_parser = value_parser!(u16).range(1..=256))]
     jobs: u16,
 
-    /// Exit when the group has finished all records, their retries included. The status is 1 if it
-    /// has given up any meanwhile
+    /// Exit when the group has finished all records, including retries. The exit status is 1 if the
+    /// group gave up on a record in the meantime
     #[arg(short, long)]
     exit: bool,
 
-    /// After this time, the record of a command that still runs goes to another worker
+    /// If a command runs longer than this, deliver its record to another worker
     #[arg(long, value_name = "TIME", default_value = "15m")]
     max_processing: Time,
 
-    /// Kill a command that still runs after this time, and release its record [default: that of
+    /// Kill a command that runs longer than this, and release its record [default: the value of
     /// --max-processing]
     #[arg(long, value_name = "TIME")]
     timeout: Option<Time>,
 
-    /// The name by which `group describe` and `cluster clients` list it, and quotas find it
+    /// Client id, which appears in `group describe` and `cluster clients` and selects quotas
     #[arg(long, value_name = "NAME")]
     client_id: Option<String>,
 }

@@ -110,7 +110,7 @@ async fn a_leader_that_cannot_be_reached_from_here() {
     )
     .await;
     assert!(
-        said.starts_with("broker 3 leads it and does not answer here ("),
+        said.starts_with("broker 3 leads it and does not respond here ("),
         "{said}"
     );
     for broker in 1..=3 {

@@ -23,7 +23,7 @@ async fn short_lived_producers_close_only_the_partition_that_exceeds_its_share()
     stage.produce(&["once"]).await;
 
     let why = "the partition has reached its limit of 2 idempotent producers (its share of \
-        topics.max_producers_per_broker) and none can make room: 10 others were evicted lately, \
+        topics.max_producers_per_broker) and none can be evicted: 10 others were evicted lately, \
         which is the most that a partition of this broker keeps. That ends within 15 minutes and \
         two checks (upkeep.producer_check_ms). Try again later, reuse producers, or raise \
         topics.max_producers_per_broker";
@@ -66,7 +66,7 @@ async fn a_partition_whose_producers_are_all_in_transactions_opens_when_one_ends
     sent.unwrap().await.unwrap();
 
     let said = of_topic(&address, 0, "too_many_producers").await;
-    let why = "(topics.max_producers) and none can make room: all are writing or in a transaction";
+    let why = "(topics.max_producers) and none can be evicted: all are writing or in a transaction";
     assert!(said.contains(why), "{said}");
     let health = run(&address, &["cluster", "health"]).await;
     assert_eq!(health["findings"][0]["reason"], "TOO_MANY_PRODUCERS");

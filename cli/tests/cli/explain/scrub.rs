@@ -67,7 +67,7 @@ async fn damage_in_the_replica_that_a_recovery_keeps_is_named() {
         (lost[0]["survivor"] == kept).then(|| String::from_utf8(output.stderr).unwrap())
     });
     let told = told.await;
-    let named = format!("on broker {kept} is damaged at offsets 1..2");
+    let named = format!("on broker {kept} is corrupt at offsets 1..2");
     assert!(told.contains(&named), "{told}");
 
     let output = attempt(&left, &["cluster", "scrub", "--broker", &kept.to_string()]).await;

@@ -41,7 +41,7 @@ async fn a_listener_that_never_answers_silences_nobody() {
     // The one that hangs is asked first.
     let addresses = format!("{advertised},{reached}");
     let expected = format!(
-        "{advertised} takes connections and does not answer; the others hear it: look at the \
+        "{advertised} accepts connections and does not respond; the others hear it: look at the \
          network between here and it, and whether it is out of file handles. Its log says if it \
          is still starting"
     );
@@ -145,7 +145,7 @@ impl Drop for Processes {
 }
 
 #[tokio::test]
-#[ignore = "other tests start it, as a process of its own"]
+#[ignore = "a child process of other tests"]
 async fn a_broker_of_another_test() {
     let told = std::env::var(BROKER).unwrap();
     let [number, address, seeds] = told.split(' ').collect::<Vec<_>>()[..] else {
@@ -179,7 +179,8 @@ async fn a_process_that_stands_still_is_told_with_what_the_others_know_of_it() {
     run(&addresses, &["topic", "create", "t", "-p", "3", "-r", "3"]).await;
     processes.signal(1, Signal::STOP);
     // On a busy machine one look may end in a keep-alive timeout instead.
-    let expected = "takes connections and does not answer; the others have not heard from it for ";
+    let expected =
+        "accepts connections and does not respond; the others have not heard from it for ";
     seek(async || {
         let said = unreachable(&addresses, 1).await?;
         said.contains(expected).then_some(())

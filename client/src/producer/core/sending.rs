@@ -118,7 +118,7 @@ impl Core {
         }
         let error = ApiError::new(
             Reason::NetworkException,
-            "another broker leads the partition now, and the previous leader has not answered",
+            "another broker leads the partition now, and the previous leader has not responded",
         );
         let pipeline = self.pipeline(lane);
         let finished = pipeline.disconnected(connection, &error, true, now);

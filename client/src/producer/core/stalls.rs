@@ -50,7 +50,7 @@ impl Core {
                 "no broker has granted a producer id",
             )
         } else if is_long_ago(pipeline.oldest_attempt()?.0) {
-            (Reason::RequestTimedOut, "the leader has not answered yet")
+            (Reason::RequestTimedOut, "the leader has not responded yet")
         } else {
             return None;
         };

@@ -111,7 +111,7 @@ impl GroupsService for Service {
         let partitions = request.into_inner().partitions.into_iter();
         Ok(Response::new(v1::FetchOffsetsResponse {
             offsets: partitions.map(none).collect(),
-            unstable: Vec::new(),
+            ..Default::default()
         }))
     }
 

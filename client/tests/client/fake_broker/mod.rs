@@ -841,6 +841,13 @@ impl AdminService for Service {
         }))
     }
 
+    async fn describe_topics(
+        &self,
+        _: Request<v1::DescribeTopicsRequest>,
+    ) -> Result<Response<v1::DescribeTopicsResponse>, Status> {
+        Err(Status::unimplemented("not in this broker"))
+    }
+
     async fn describe_topic(
         &self,
         _: Request<v1::DescribeTopicRequest>,

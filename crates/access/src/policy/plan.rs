@@ -87,7 +87,7 @@ impl Policy {
         )?;
         let bytes = |rules: &BTreeSet<&Rule>| rules.iter().copied().map(text_bytes).sum::<usize>();
         let bytes = self.rules.bytes + bytes(&added) - bytes(&removed);
-        within(bytes, MAX_RULE_BYTES, "bytes of names in rules")?;
+        within(bytes, MAX_RULE_BYTES, "bytes of names in ACLs")?;
         Ok(Delta {
             removed_rules: removed.into_iter().cloned().collect(),
             added_rules: added.into_iter().cloned().collect(),

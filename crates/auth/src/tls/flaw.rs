@@ -14,8 +14,8 @@ pub enum Flaw {
     Version,
     /// It is marked as that of an authority.
     #[error(
-        "the certificate is marked as an authority (CA:TRUE), which a server or client must not \
-         show as its own: issue it again with `-addext basicConstraints=critical,CA:FALSE`"
+        "the certificate is marked as a CA (CA:TRUE), which a server or client must not show as \
+         its own: issue it again with `-addext basicConstraints=critical,CA:FALSE`"
     )]
     Authority,
     /// It or one of its issuers has a key or a signature that cannot be verified.
@@ -31,7 +31,7 @@ pub enum Flaw {
     )]
     CriticalExtension,
     /// It cannot be parsed.
-    #[error("the certificate is damaged: check it with `openssl x509 -text -in FILE`")]
+    #[error("the certificate is corrupt: check it with `openssl x509 -text -in FILE`")]
     Unreadable,
 }
 

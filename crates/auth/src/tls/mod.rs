@@ -53,7 +53,7 @@ pub enum Error {
         found: Form,
     },
     /// A block lacks its first or last line, or is not Base64.
-    #[error("its PEM block {block} is cut off or damaged: copy the file again from its source")]
+    #[error("its PEM block {block} is cut off or corrupt: copy the file again from its source")]
     Damaged {
         /// Counted from 1.
         block: usize,
@@ -66,7 +66,7 @@ pub enum Error {
     Mixed,
     /// The key is of a type or size that cannot be used.
     #[error(
-        "its key is damaged or of an unsupported type: use RSA with 2048 to 4096 bits, ECDSA with \
+        "its key is corrupt or of an unsupported type: use RSA with 2048 to 4096 bits, ECDSA with \
          P-256 or P-384, or Ed25519"
     )]
     UnsupportedKey,

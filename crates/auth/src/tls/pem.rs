@@ -74,7 +74,7 @@ impl Form {
                 "check whether the files of key and certificate are swapped"
             }
             (Self::SigningRequest, Self::Certificate) => {
-                "have an authority sign it, and name the certificate that comes back"
+                "have a CA sign it, and use the certificate that the CA returns"
             }
             (Self::TrustedCertificate, Self::Certificate) => {
                 "convert it with `openssl x509 -in FILE -clrtrust -clrreject -out NEW`"

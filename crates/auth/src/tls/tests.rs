@@ -111,7 +111,7 @@ fn a_file_that_cannot_be_used_is_named_with_cause_and_cure() {
     let headless = [&leaf[..], &pem("root")[3..]].concat();
     for (certificate, expected) in [
         (key.clone(), ["a private key where", "swapped"]),
-        (pem("request"), ["signing request", "authority sign"]),
+        (pem("request"), ["signing request", "CA sign"]),
         (pem("pkcs7"), ["PKCS #7", "-print_certs"]),
         (der("pkcs7"), ["PKCS #7", "-inform DER"]),
         (der("pkcs12"), ["PKCS #12", "-nokeys"]),

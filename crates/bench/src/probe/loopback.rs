@@ -30,7 +30,7 @@ pub(super) fn measure(time: Duration) -> io::Result<Latencies> {
     drop(asking);
     let echoed = echo
         .join()
-        .map_err(|_| io::Error::other("the thread that answers has panicked"))?;
+        .map_err(|_| io::Error::other("the thread that responds has panicked"))?;
     latencies.and_then(|latencies| echoed.map(|()| latencies))
 }
 

@@ -20,17 +20,18 @@ pub(crate) use sync::SyncRate;
 /// How much is probed.
 #[derive(Debug, Clone, Args)]
 #[group(id = "probe_options")]
-#[command(next_help_heading = "Probe of the machine")]
+#[command(next_help_heading = "Disk and loopback probes")]
 pub(crate) struct Options {
-    /// Duration of each probe of syncs, and of the loopback probe
+    /// Duration of each disk sync probe, and of the loopback probe
     #[arg(long, value_name = "TIME", default_value = "1s")]
     pub(crate) probe_time: Time,
 
-    /// Duration of the probe of the disk's own tail: one sync each ms [default: --probe-time]
+    /// Duration of the probe of the disk's tail latency, which syncs once per millisecond [default:
+    /// --probe-time]
     #[arg(long, value_name = "TIME")]
     pub(crate) probe_tail_time: Option<Time>,
 
-    /// Size of the file that is written and read sequentially
+    /// Size of the file for the sequential write and read probes
     #[arg(long, value_name = "BYTES", default_value = "1GiB")]
     pub(crate) probe_size: Size,
 }

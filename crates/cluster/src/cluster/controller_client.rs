@@ -10,6 +10,7 @@ mod config;
 mod features;
 mod leadership;
 mod propagation;
+mod restore_wait;
 mod room;
 mod search;
 mod traces;
@@ -27,11 +28,13 @@ use highwater_controller::{
 use highwater_machines::{self as replica, GroupMachine, Hosted};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::{ApiError, BrokerId, Reason, boxed, never_left};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 use uuid::Uuid;
 use wire::controller_service_client::ControllerServiceClient;
 
+pub use self::restore_wait::FoundBackup;
 use self::room::LastSurvey;
 use super::DiskSurvey;
 use crate::api_error;
@@ -57,6 +60,7 @@ pub struct ControllerClient {
     hosted: Arc<Hosted>,
     survey: DiskSurvey,
     last_survey: Arc<LastSurvey>,
+    found_backup: watch::Sender<FoundBackup>,
     config: LiveConfig,
     timeout: Duration,
 }
@@ -93,6 +97,7 @@ impl ControllerClient {
             hosted: Arc::clone(&survey.hosted),
             survey,
             last_survey: Arc::default(),
+            found_backup: watch::Sender::new(FoundBackup::Pending),
             timeout: config.get().requests.timeout(),
             config,
         }
@@ -106,6 +111,11 @@ impl ControllerClient {
         }
     }
 
+    /// What this broker knows of the cluster.
+    pub fn image(&self) -> Arc<ClusterImage> {
+        self.cluster.image()
+    }
+
     /// Carries out `command`; the answer comes when it is durable on a majority of the controllers
     /// and this broker's image shows it.
     ///
@@ -114,6 +124,7 @@ impl ControllerClient {
     /// `REQUEST_TIMED_OUT` and others that are not definite when the outcome is not known.
     #[boxed]
     pub async fn ask(&self, command: Command) -> Result<Response, ApiError> {
+        self.check_restore_wait(&command).await?;
         let deadline = Instant::now() + self.timeout;
         let answered = match self.put(&Question::Execute(command), deadline).await {
             // The caller goes on to use the topic, which this broker may not know yet.
@@ -175,7 +186,7 @@ impl ControllerClient {
     #[boxed]
     pub async fn catch_up(&self) {
         if let Err(error) = self.with_timeout(CATCH_UP_WAIT).read_barrier().await {
-            debug!(%error, "answering from metadata that may be stale");
+            debug!(%error, "responding from metadata that may be stale");
         }
     }
 
@@ -428,7 +439,7 @@ fn not_controller(detail: &str) -> ApiError {
 fn unknown_outcome() -> ApiError {
     ApiError::new(
         Reason::RequestTimedOut,
-        "the controller did not answer in time: the change may have been made, or may still be \
+        "the controller did not respond in time: the change may have been made, or may still be \
          made",
     )
 }
@@ -444,7 +455,7 @@ fn not_seen_yet() -> ApiError {
 pub fn unexpected() -> ApiError {
     ApiError::new(
         Reason::UnknownServerError,
-        "the controller's answer does not match the request",
+        "the controller's response does not match the request",
     )
 }
 

@@ -95,7 +95,7 @@ impl DiskSurvey {
         let cause = match tokio::time::timeout(ANSWER_LIMIT, client.describe_disk(request)).await {
             Ok(Ok(disk)) => return Ok((broker, disk.into_inner())),
             Ok(Err(status)) => status.message().to_owned(),
-            Err(_) => "no answer in time".to_owned(),
+            Err(_) => "no response in time".to_owned(),
         };
         let message = format!("broker {broker} does not say how full its disk is: {cause}");
         Err(ApiError::new(Reason::BrokerNotAvailable, message).with("broker_id", broker))

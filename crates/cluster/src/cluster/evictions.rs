@@ -89,7 +89,7 @@ impl Evictions {
         match timeout(ANSWER_LIMIT, client.find_evicted(request)).await {
             Ok(Ok(found)) => Ok(found.into_inner().partition.map(PartitionIndex)),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("no answer in time".to_owned()),
+            Err(_) => Err("no response in time".to_owned()),
         }
     }
 

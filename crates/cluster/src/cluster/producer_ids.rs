@@ -30,8 +30,11 @@ impl ProducerIds {
     /// What the controller refuses, when a new block is needed.
     pub async fn next(&self) -> Result<ProducerId, ApiError> {
         let mut block = self.block.lock().await;
-        if let Some(id) = block.next() {
-            return Ok(ProducerId(id));
+        // A block from before a restore has ids that the restored cluster gave out too.
+        if let Some(id) = block.next().map(ProducerId)
+            && !self.controller.image().has_skipped_ids_since(id)
+        {
+            return Ok(id);
         }
         let broker = self.broker;
         let granted = self

@@ -175,7 +175,7 @@ impl QueueLeaders {
         let PartitionRole::Serving { term } = here.shared.role() else {
             return Err(not_leader());
         };
-        control.action = queue_starts::resolve(&here, term, &control, confirmed).await?;
+        control.action = queue_starts::resolve(&here, &control, confirmed).await?;
         let command = partition::Command::ControlQueue(control);
         let answer = here.execute(command, CONTROL_BYTES, Instant::now() + ANSWER_LIMIT);
         match answer.await.map_err(api_error::of_replica)? {
@@ -250,7 +250,8 @@ pub fn queue_counts(
     let notes = shared.queue_notes(group);
     let is_failing = notes.dead_letter_error.is_some();
     let max_entries = notes.max_entries.unwrap_or(u64::MAX);
-    let mut state = queues.describe(queue, config, (end, now_ms), is_failing, max_entries);
+    let unread = shared.losses().records_in(queue.next().0..end.0);
+    let mut state = queues.describe(queue, config, (unread, now_ms), is_failing, max_entries);
     if let Some(error) = notes.dead_letter_error.filter(|_| state.dead > 0) {
         state.dead_letter_error = error;
     }
@@ -278,7 +279,7 @@ pub fn queue_state(
         MAX_QUEUE_MESSAGE_BYTES,
     );
     if state.reads_committed && shared.last_stable_offset() < left.end {
-        state.waiting += left.end.0.saturating_sub(end.max(next).0);
+        state.waiting += shared.losses().records_in(end.max(next).0..left.end.0);
     }
     let oldest = (!left.is_empty()).then(|| log.record_time(left, most));
     let oldest = oldest.and_then(|found| found.ok()?);
@@ -290,7 +291,7 @@ pub fn queue_state(
     let young = young.and_then(|since| log.find_time(next..end, since, most).ok()?);
     if let Some((offset, time_ms)) = young {
         let (delayed, due_ms) = (
-            end.0 - offset.0,
+            shared.losses().records_in(offset.0..end.0),
             time_ms.saturating_add_unsigned(config.delay_ms),
         );
         state.available = state.available.saturating_sub(delayed);

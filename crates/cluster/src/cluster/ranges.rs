@@ -166,6 +166,6 @@ async fn send(
     let client = RangeServiceClient::new(peers.channel(broker)?);
     let mut client = client.max_decoding_message_size(MAX_ANSWER_BYTES);
     let answer = tokio::time::timeout(ANSWER_LIMIT, client.fetch_range(request)).await;
-    let answer = answer.map_err(|_| Status::deadline_exceeded("the broker did not answer"))?;
+    let answer = answer.map_err(|_| Status::deadline_exceeded("the broker did not respond"))?;
     Ok(answer?.into_inner())
 }

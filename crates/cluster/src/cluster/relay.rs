@@ -15,7 +15,7 @@ use highwater_access::{Login, Method, Principal};
 use highwater_config::CLIENT_LISTENER;
 use highwater_controller::ClusterView;
 use highwater_controller::wire::encode_cluster_id;
-use highwater_net::{Relayed, WebClient};
+use highwater_net::{DirectCalls, Relayed, WebClient};
 use highwater_proto::internal::v1 as wire;
 use highwater_proto::task::spawn;
 use highwater_proto::{ApiError, BrokerId, Reason};
@@ -73,6 +73,7 @@ impl Relay {
     }
 
     /// Connects `client` to the broker that advertises `address`. No other address can be reached.
+    /// A connection to this broker comes with the means to call it directly.
     ///
     /// # Errors
     /// There is no such broker, or it cannot be reached.
@@ -80,10 +81,16 @@ impl Relay {
         &self,
         address: &http::Uri,
         client: WebClient,
-    ) -> io::Result<DuplexStream> {
+    ) -> io::Result<(DuplexStream, Option<DirectCalls>)> {
         let connected = match self.broker_at(address) {
-            Some(broker) if broker == self.peers.me().broker => self.enter(client).await,
-            Some(broker) => self.call(broker, &client).await,
+            Some(broker) if broker == self.peers.me().broker => {
+                let entered = self.enter(client).await;
+                entered.map(|(stream, calls)| (stream, Some(calls)))
+            }
+            Some(broker) => self
+                .call(broker, &client)
+                .await
+                .map(|stream| (stream, None)),
             None => Err(unavailable(format!("no broker advertises {address}"))),
         };
         connected.map_err(|error| io::Error::new(io::ErrorKind::ConnectionRefused, error.message))
@@ -102,12 +109,13 @@ impl Relay {
         there.map(|broker| broker.id).min_by_key(|id| *id != me)
     }
 
-    async fn enter(&self, client: WebClient) -> Result<DuplexStream, ApiError> {
+    async fn enter(&self, client: WebClient) -> Result<(DuplexStream, DirectCalls), ApiError> {
         let closed = || unavailable("the broker is starting or stopping".to_owned());
         let (here, stream) = tokio::io::duplex(BUFFER_BYTES);
         let door = self.door.get().ok_or_else(closed)?;
-        let sent = door.send(Relayed { stream, client }).await;
-        sent.map(|()| here).map_err(|_| closed())
+        let (relayed, calls) = Relayed::new(stream, client);
+        door.send(relayed).await.map_err(|_| closed())?;
+        Ok((here, calls))
     }
 
     async fn call(&self, broker: BrokerId, client: &WebClient) -> Result<DuplexStream, ApiError> {
@@ -146,7 +154,8 @@ impl Relay {
             let problem = "the first message names no client that can be relayed";
             ApiError::new(Reason::InvalidRequest, problem)
         })?;
-        let (outgoing, sink) = split(self.enter(client).await?);
+        let (stream, _) = self.enter(client).await?;
+        let (outgoing, sink) = split(stream);
         spawn(deliver(requests.map_ok(|it| it.data), sink));
         let responses = outgoing.map(|data| wire::RelayResponse { data });
         Ok(responses.map(Ok).boxed())

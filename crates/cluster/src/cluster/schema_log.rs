@@ -153,7 +153,7 @@ impl SchemaLog {
         result.map_err(|error| match error {
             CallError::Failed(error) if error.is_retriable() => no_schema_leader(&error.message),
             CallError::Failed(error) => error,
-            CallError::NoResponse => no_schema_leader("no answer in time"),
+            CallError::NoResponse => no_schema_leader("no response in time"),
         })
     }
 
@@ -244,8 +244,8 @@ impl SchemaLog {
 /// The error for a request that the registry cannot answer now.
 pub fn no_schema_leader(cause: &str) -> ApiError {
     let message = format!(
-        "the schema registry is unavailable, because the leader of {SCHEMAS_TOPIC} does not answer \
-         ({cause}): try again shortly, or see `highwater cluster health`"
+        "the schema registry is unavailable, because the leader of {SCHEMAS_TOPIC} does not \
+         respond ({cause}): try again shortly, or see `highwater cluster health`"
     );
     ApiError::new(Reason::LeaderNotAvailable, message)
 }

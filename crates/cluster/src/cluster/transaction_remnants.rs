@@ -56,7 +56,7 @@ impl TransactionSteps {
                 asking.push(timeout(limit, self.take(target, step.clone())));
             }
         }
-        let late = || ApiError::new(Reason::RequestTimedOut, "a coordinator does not answer");
+        let late = || ApiError::new(Reason::RequestTimedOut, "a coordinator does not respond");
         let answers = join_all(asking).await.into_iter();
         answers
             .map(|answer| answer.unwrap_or_else(|_| Err(late())))

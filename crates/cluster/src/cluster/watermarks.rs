@@ -163,7 +163,9 @@ fn measure_lag(
             None
         }
     };
+    let records = partition.shared.losses().records_in(from.0..upto.0);
     Some(wire::MeasuredLag {
+        skipped_offsets: upto.0.saturating_sub(from.0) - records,
         log_start_offset: start.0,
         high_watermark: upto.0,
         next_timestamp_ms: next_timestamp_ms.filter(|timestamp_ms| *timestamp_ms >= 0),

@@ -53,7 +53,7 @@ enum Ended {
     Address(Address),
     #[error("it cannot be reached: {}", chain(.0))]
     Unreachable(tonic::transport::Error),
-    #[error("it did not answer in time")]
+    #[error("it did not respond in time")]
     Silent,
     #[error("{}", .0.message())]
     Refused(Status),

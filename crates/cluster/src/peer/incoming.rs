@@ -127,7 +127,9 @@ impl Incoming {
         self.admit_pull(&sender, &request)?;
         let permit = Arc::clone(&self.shared.givers).try_acquire_owned();
         let permit = permit.map_err(|_| {
-            Status::resource_exhausted("too many replicas copy logs from here; ask again later")
+            Status::resource_exhausted(
+                "too many replica copies are running from this broker; try again later",
+            )
         })?;
         let given = give(
             Arc::clone(&self.shared),

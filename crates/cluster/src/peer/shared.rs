@@ -197,7 +197,7 @@ impl Groups for Shards<GroupMachine> {
 
 fn tell(shards: &Shards<GroupMachine>, group: GroupId, operation: ShardOperation<GroupMachine>) {
     if let Err(error) = shards.operate(group, operation) {
-        debug!(group = group.0, %error, "a shard missed a log copy event; the copy restarts");
+        debug!(group = group.0, %error, "a replica copy lost an event and restarts");
     }
 }
 

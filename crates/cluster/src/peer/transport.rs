@@ -62,7 +62,7 @@ impl PeerTransport for Transport {
             if self.shared.wanted.try_send(pull).is_err() {
                 debug!(
                     group,
-                    "too many log copies are queued; the leader will offer this one again"
+                    "too many replica copies are queued; the leader will offer this one again"
                 );
             }
         }

@@ -8,17 +8,17 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     #[error(
-        "seed {seed} does not answer: {cause}. If the cluster runs without it, name one of its \
+        "seed {seed} does not respond: {cause}. If the cluster runs without it, name one of its \
          brokers in cluster.seeds"
     )]
     Unreachable { seed: Seed, cause: String },
     #[error(
-        "broker {found} answers at the address of seed {seed}: correct cluster.seeds, or \
+        "broker {found} responds at the address of seed {seed}: correct cluster.seeds, or \
          broker_id there"
     )]
     OtherBroker { seed: Seed, found: BrokerId },
     #[error(
-        "another broker with the same id and the data directory {found} answers at this broker's \
+        "another broker with the same id and the data directory {found} responds at this broker's \
          own address, {seed}: stop one of them, or give it its own id"
     )]
     DuplicateId { seed: Seed, found: Uuid },
@@ -47,22 +47,23 @@ pub enum Obstacle {
     )]
     NotEmpty { seed: Seed },
     #[error(
-        "this broker began to found a cluster and was interrupted, and now seed {seed} belongs to \
-         cluster {cluster_id}: start this broker with an empty data directory, so that it can join"
+        "this broker began to bootstrap a cluster and was interrupted, and now seed {seed} belongs \
+         to cluster {cluster_id}: start this broker with an empty data directory, so that it can \
+         join"
     )]
     ClusterAppeared { seed: Seed, cluster_id: Uuid },
     #[error(
-        "this broker began to found a cluster when it was the first seed, which is now broker \
+        "this broker began to bootstrap a cluster when it was the first seed, which is now broker \
          {first}: start it with an empty data directory"
     )]
     BegunWithOtherSeeds { first: BrokerId },
-    #[error("seed {first} founds the cluster when it has met all seeds")]
+    #[error("seed {first} bootstraps the cluster when it has met all seeds")]
     NotFirst { first: Seed },
     #[error("no seed belongs to a cluster yet, and this broker is no seed")]
     NoCluster,
     #[error(
         "the seeds are empty, and broker {by} of cluster {cluster_id} calls them: they were in \
-         that cluster, and no other is founded beside it. To get back into it, name broker {by} in \
+         that cluster, and no other is created beside it. To get back into it, name broker {by} in \
          cluster.seeds and say which data directories are lost (`highwater cluster replace`); if \
          its controllers are permanently lost, see `highwater-broker recover --help`. To start a \
          new cluster instead, stop broker {by} permanently and restart the seeds"

@@ -32,7 +32,7 @@ const STALE_CHECK_PAUSE: Duration = Duration::from_millis(100);
 pub enum Unusable {
     #[error("the cluster has a new id")]
     NewClusterId,
-    #[error("it is damaged: {0}")]
+    #[error("it is corrupt: {0}")]
     Damaged(String),
     #[error("it is not there")]
     Missing,

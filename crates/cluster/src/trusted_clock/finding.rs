@@ -17,8 +17,8 @@ pub fn clock_finding(doubt: Option<Doubt>, notable_lead_ms: Option<i64>) -> Opti
     };
     let of_difference = |lead_ms: i64| {
         format!(
-            "this broker's clock is {} most brokers that answer. Up to 5 minutes do no harm. Check \
-             the time service of its machine",
+            "this broker's clock is {} most brokers that respond. Up to 5 minutes do no harm. \
+             Check the time service of its machine",
             against(lead_ms, "that of"),
         )
     };

@@ -36,8 +36,27 @@ pub enum Command {
     /// Create and alter topics to match their declarations in files
     Apply(apply::Options),
     /// Copy topics and their groups' offsets from Kafka or another Highwater cluster
+    #[command(after_help = "\
+To continue an interrupted copy, run the same command again. The target topic rejects other \
+producers until --finish promotes it.
+
+Examples:
+  # Copy a topic from Kafka, and keep following it
+  highwater import orders --from kafka://kafka-1:9092 --follow
+  # Copy the remaining records, and open the topic to producers
+  highwater import orders --from kafka://kafka-1:9092 --finish
+  # Follow all topics of another Highwater cluster
+  highwater import --regex '.*' --from profile:east --follow")]
     Import(mirror::ImportOptions),
-    /// Copy topics and their groups' offsets to a Kafka cluster
+    /// Copy topics and their groups' offsets to Kafka or another Highwater cluster
+    #[command(after_help = "\
+To continue an interrupted copy, run the same command again. A target topic in Highwater rejects \
+other producers until --finish promotes it. Kafka does not enforce this, so make sure that \
+nothing else writes to the target until then.
+
+Examples:
+  highwater export orders --to kafka://kafka-1:9092 --follow
+  highwater export orders --to kafka://kafka-1:9092 --finish")]
     Export(mirror::ExportOptions),
     /// List, describe, alter, seek and delete consumer groups and share groups
     #[command(subcommand)]
@@ -51,23 +70,26 @@ pub enum Command {
     /// List, describe, reset and delete stream processing apps
     #[command(subcommand)]
     App(app::Command),
-    /// Show the cluster, its health and its brokers
+    /// Inspect, configure, balance and repair the cluster
     #[command(subcommand)]
     Cluster(cluster::Command),
-    /// Show, verify and restore the backup in object storage
+    /// Show, verify and restore the backups in object storage
     #[command(subcommand)]
     Remote(remote::Command),
     /// Users, access rules and quotas.
     #[command(flatten)]
     Access(access::Command),
-    /// Watch throughput, lag and leaders
+    /// Watch throughput, consumer lag and leaders
     Top(top::Options),
     /// Show the user that you are authenticated as
+    #[command(after_help = "\
+Examples:
+  highwater whoami")]
     Whoami,
     /// Manage named connection settings for clusters
     #[command(subcommand)]
     Profile(profile::Command),
-    /// Make certificates for development
+    /// Create certificates for development
     #[command(subcommand)]
     Tls(tls::Command),
 }

@@ -14,17 +14,26 @@ use crate::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// List the transactions that are not complete
+    #[command(after_help = "\
+Examples:
+  highwater transaction list")]
     List {
-        /// Also list producers that have none open
+        /// Also list producers that have no open transaction
         #[arg(short, long)]
         all: bool,
     },
-    /// Show a transaction with the partitions that it holds back
+    /// Show a transaction and the partitions in which it blocks consumers
+    #[command(after_help = "\
+Examples:
+  highwater transaction describe teller-1")]
     Describe {
         /// A transactional id, or GROUP/MEMBER/LANE
         owner: String,
     },
-    /// Abort an open transaction, as its timeout would
+    /// Abort an open transaction, as if it had timed out
+    #[command(after_help = "\
+Examples:
+  highwater transaction abort teller-1")]
     Abort {
         /// A transactional id, or GROUP/MEMBER/LANE
         owner: String,

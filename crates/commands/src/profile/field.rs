@@ -11,23 +11,23 @@ use crate::broker_address;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Field {
-    /// Addresses of brokers, with commas between them.
+    /// Broker addresses, separated by commas.
     Brokers,
-    /// Whether to talk to them with TLS.
+    /// Whether to connect with TLS.
     Tls,
-    /// PEM file with the authorities to trust.
+    /// PEM file with the certificate authorities to trust.
     TlsCa,
-    /// PEM file with a certificate to show.
+    /// PEM file with the client certificate.
     TlsCertificate,
-    /// PEM file with its key.
+    /// PEM file with the private key of the client certificate.
     TlsKey,
-    /// The user to log in as.
+    /// The user to authenticate as.
     User,
-    /// File with that user's password.
+    /// File with the user's password.
     PasswordFile,
-    /// How to prove the password.
+    /// Password mechanism.
     Mechanism,
-    /// File with a token to log in with.
+    /// File with a token to authenticate with.
     TokenFile,
     /// Shell command that prints a token.
     TokenCommand,

@@ -20,15 +20,15 @@ use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 
 use super::Group;
-use crate::entry;
 use crate::event::Ignored;
+use crate::machine::NewEntry;
 
 /// The context of a message is this, a term and an offset. In an unsure vote they are the term of
 /// the campaign and the end of the voter's lost tail; from a leader, its term and the end of the
 /// offsets that it skips.
 const MARK: &[u8; 4] = b"lost";
 /// No log reaches this offset. It bounds the entries that a peer's message can make a leader write.
-const OFFSET_LIMIT: u64 = 1 << 50;
+const OFFSET_LIMIT: u64 = 1 << 53;
 
 /// What a replica knows of lost tails in its group.
 #[derive(Default)]
@@ -143,7 +143,14 @@ impl Group {
             self.lost_tails.led_term = term;
             let campaign = (MessageType::MsgRequestVoteResponse, term);
             self.lost_tails.tally.begin(campaign);
-            if !self.has_sure_votes() {
+            let is_unsure = !self.has_sure_votes();
+            let has_untold_loss = self.log().untold_loss().is_some();
+            if has_untold_loss {
+                // Readers meet this replica's holes from now on. A skip changes the loss epoch.
+                let tail = LostTail::of_one_offset(self.log().next_offset());
+                self.log_mut().note_lost_tail(tail);
+            }
+            if is_unsure || has_untold_loss {
                 self.skip_lost_offsets(term);
             }
             self.lost_tails.tally = Tally::default();
@@ -241,15 +248,15 @@ impl Group {
         let from = self.log().next_offset();
         let until = others.chain(own).fold(from, Offset::max);
         self.lost_tails.skipped = Some((term, until));
-        let entries = entry::lost(until.0 - from.0);
+        let entries: Vec<_> = NewEntry::skipping(until.0 - from.0).collect();
         if !entries.is_empty() {
-            let proposed = self.propose(entries);
+            let proposed = self.propose_for_machine(&entries);
             proposed.expect("a new leader is a voter, and has nothing uncommitted");
             tracing::warn!(
                 replica = self.replica.0,
                 %from,
                 %until,
-                "records may have been lost with the page cache, so their offsets are skipped"
+                "records may have been lost, so their offsets are skipped"
             );
         }
     }

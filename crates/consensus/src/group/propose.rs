@@ -14,7 +14,7 @@ impl Group {
         self.propose(entries.iter().map(entry::from_proposal).collect())?;
         for (index, new) in (first.0..).zip(entries) {
             self.unapplied
-                .push(index, term.0, Content::ForMachine(new.kind));
+                .push(index, term.0, Content::proposed(new.kind));
         }
         Ok(())
     }

@@ -226,7 +226,7 @@ impl<M: Machine> GroupReplica<M> {
         let mut frames = Vec::with_capacity(entries.len());
         for new in entries {
             let mut frame =
-                entry::to_frame(&entry::from_proposal(new), Content::ForMachine(new.kind));
+                entry::to_frame(&entry::from_proposal(new), Content::proposed(new.kind));
             (frame.index, frame.term) = (index, term);
             frames.push(frame);
             index = index.next();

@@ -159,7 +159,15 @@ impl<M: Machine> GroupReplica<M> {
             Committed::Lost {
                 base_offset,
                 offset_count,
-            } => self.machine.apply_lost(index, base_offset, offset_count),
+            } => {
+                // Another leader has told readers of the loss.
+                if let Some(log) = self.log_mut()
+                    && log.untold_loss().is_some_and(|end| end <= base_offset)
+                {
+                    log.forget_lost_tail();
+                }
+                self.machine.apply_lost(index, base_offset, offset_count)
+            }
             Committed::ForMachine(entry) => self.machine.apply(&entry),
         };
         applied.map_err(|invalid| Error::Machine {

@@ -68,7 +68,7 @@ impl<M: Machine> GroupReplica<M> {
             group = self.group_id.0,
             replica = self.id.0,
             index = %applied.index,
-            "began to copy the log"
+            "began a replica copy"
         );
         self.log_copy = Some(LogCopy {
             offer: Some(offer),
@@ -123,7 +123,7 @@ impl<M: Machine> GroupReplica<M> {
         let board = Arc::downgrade(&pull.board);
         match &mut self.log_copy {
             Some(log_copy) if log_copy.board.ptr_eq(&board) => log_copy.staged = Some(staged),
-            _ => tracing::debug!(group = self.group_id.0, "ignored an unneeded log copy"),
+            _ => tracing::debug!(group = self.group_id.0, "ignored an unneeded replica copy"),
         }
         self.take_copied()
     }
@@ -144,7 +144,7 @@ impl<M: Machine> GroupReplica<M> {
             tracing::info!(
                 group = self.group_id.0,
                 replica = self.id.0,
-                "the log copy is no longer needed"
+                "the replica copy is no longer needed"
             );
             self.log_copy = None;
         }

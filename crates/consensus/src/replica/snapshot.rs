@@ -51,7 +51,7 @@ impl<M: Machine> GroupReplica<M> {
             self.install_copied(&installable, context)?
         };
         let (group, index) = (self.group_id.0, installable.applied.index);
-        tracing::info!(group, %index, "began anew after a snapshot");
+        tracing::info!(group, %index, "restarted after a snapshot");
         self.log_start = self.log_start.max(log_start);
         self.machine.log_opened(log_start);
         self.captured = Captured::of(installable.applied, &self.machine);

@@ -13,10 +13,10 @@ use super::damage::resume;
 use super::fetch::DiskReads;
 use super::read::Reads;
 use super::unclean_recovery::recover_as_sole_voter;
-use super::{Captured, Consensus, GroupReplica};
+use super::{Captured, Consensus, GroupReplica, loss};
 use crate::entry::{self, Committed};
 use crate::group::Group;
-use crate::machine::{Machine, Role};
+use crate::machine::{Machine, Role, Timestamp};
 use crate::request::{BuildMachine, FoundLog, LogSource};
 use crate::waiters::Waiters;
 use crate::{Config, Error, GroupId, ReplicaId};
@@ -30,6 +30,7 @@ pub(crate) struct Start<M: Machine> {
     pub(crate) config: Arc<Config>,
     /// For the jitter of elections.
     pub(crate) seed: u64,
+    pub(crate) now: Timestamp,
 }
 
 impl<M: Machine> Start<M> {
@@ -45,11 +46,13 @@ impl<M: Machine> Start<M> {
         store: &Store,
         turn: &mut Turn,
     ) -> Result<(GroupReplica<M>, LogReader), Error> {
-        let found = match &self.origin {
-            LogSource::Recovered(found) | LogSource::UncleanRecovery(found) => Some(found.clone()),
-            LogSource::New { .. } => None,
+        let (found, recovery) = match &self.origin {
+            LogSource::Recovered(found) => (Some(found.clone()), None),
+            LogSource::UncleanRecovery { found, is_lossy } => {
+                (Some(found.clone()), Some(*is_lossy))
+            }
+            LogSource::New { .. } => (None, None),
         };
-        let is_unclean = matches!(self.origin, LogSource::UncleanRecovery(_));
         let (mut log, mut applied, damage) = open_log(self.replica, self.origin, store, turn)?;
         let reader = log.reader();
         let build = self.build;
@@ -66,12 +69,15 @@ impl<M: Machine> Start<M> {
             }
         };
         machine.log_opened(log.log_start());
-        let damage = damage.filter(|_| !resume(&machine, &mut log, &applied));
+        let mut damage = damage.filter(|_| !resume(&machine, &mut log, &applied));
+        if recovery.is_none() {
+            damage = damage.or_else(|| loss::out_of_group(&log));
+        }
         let damaged = |reason| Error::Damaged {
             replica: self.replica,
             reason,
         };
-        let recovered = if is_unclean && damage.is_none() {
+        let recovered = if recovery.is_some() && damage.is_none() {
             recover_as_sole_voter(&mut machine, &mut log, &applied, self.replica, turn).map(Some)
         } else {
             Ok(None)
@@ -85,6 +91,7 @@ impl<M: Machine> Start<M> {
             (None, Err(error)) => Err(Box::new((log, error))),
             (None, Ok(recovered)) => {
                 applied = recovered.unwrap_or(applied);
+                loss::plan_skip(&machine, &mut log, recovery == Some(true), self.now);
                 Group::open(
                     self.group,
                     self.replica,
@@ -96,19 +103,13 @@ impl<M: Machine> Start<M> {
                 )
             }
         };
-        let is_damaged = opened.is_err();
         let consensus = match opened {
             Ok(group) => Consensus::Running(Box::new(group)),
             Err(failed) => quarantined(self.group, *failed),
         };
         let mut replica =
             GroupReplica::begin(self.group, self.replica, machine, consensus, applied);
-        if is_damaged {
-            let is_whole = replica.replay(damage.as_ref());
-            replica.show_quarantine(!is_whole);
-        } else {
-            replica.observe_role();
-        }
+        replica.show_first_state(damage.as_ref());
         Ok((replica, reader))
     }
 }
@@ -178,6 +179,16 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
+    /// Tells readers the role with which the replica starts, and what a damaged one holds.
+    fn show_first_state(&mut self, damage: Option<&Damage>) {
+        if matches!(self.consensus, Consensus::Running(_)) {
+            self.observe_role();
+        } else {
+            let is_whole = self.replay(damage);
+            self.show_quarantine(!is_whole);
+        }
+    }
+
     /// Applies what a damaged log holds of the committed entries, up to its first hole, so that
     /// readers see it. Returns whether that is known to be all that the log ever held.
     fn replay(&mut self, damage: Option<&Damage>) -> bool {
@@ -227,7 +238,7 @@ fn open_log(
     turn: &mut Turn,
 ) -> Result<(Log, AppliedState, Option<Damage>), Error> {
     match origin {
-        LogSource::Recovered(found) | LogSource::UncleanRecovery(found) => {
+        LogSource::Recovered(found) | LogSource::UncleanRecovery { found, .. } => {
             let RecoveredLog {
                 log,
                 applied,

@@ -7,6 +7,7 @@
 //! - It keeps its id and its log. The id is unique, and the new group has had no votes.
 //! - Its whole log counts as committed. An acknowledged entry is either here or part of the
 //!   accepted loss. Keeping other entries is harmless: their outcome was reported as unknown.
+//! - Unless it is known to have every committed entry, it skips offsets: see `loss`.
 //! - Its term is far above any that the old group can have reached, so clients accept its leader.
 //! - Recovery is repeated at each start until a checkpoint holds the new membership. No member is
 //!   added before then, so a repetition finds the same members and a log that was only appended to.

@@ -32,6 +32,7 @@ impl<M: Machine> Shard<M> {
                     build,
                     config: self.config.clone(),
                     seed: (self.random)(),
+                    now: context.now,
                 };
                 drop(answer.send(self.start(start, context)));
             }

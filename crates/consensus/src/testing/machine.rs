@@ -174,7 +174,7 @@ impl Machine for Words {
         }
         let at = match entry.kind {
             EntryKind::Batch(_) => format!(" at offset {}", entry.base_offset),
-            EntryKind::Events => String::new(),
+            EntryKind::Events | EntryKind::Lost { .. } => String::new(),
         };
         let (index, term) = (entry.index, entry.term);
         self.seen.tell(format!("applies {index}/{term} {word}{at}"));
@@ -296,7 +296,7 @@ pub(crate) fn entry_of(mut word: String) -> NewEntry {
 fn word_of(kind: EntryKind, data: &Bytes) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     match kind {
-        EntryKind::Events => text(data.trim_ascii_end()),
+        EntryKind::Events | EntryKind::Lost { .. } => text(data.trim_ascii_end()),
         EntryKind::Batch(_) => {
             let mut records = Records::open(data.clone(), 1 << 20).unwrap();
             let record = records.next().unwrap().unwrap();

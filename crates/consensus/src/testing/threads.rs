@@ -395,6 +395,13 @@ fn bereft() -> (SimFs, Shards<Words>, ShardThreads<Words>) {
     (fs, shards, threads)
 }
 
+fn lossless_recovery(found: FoundLog) -> LogSource {
+    LogSource::UncleanRecovery {
+        found,
+        is_lossy: false,
+    }
+}
+
 #[test]
 fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds() {
     let (fs, shards, threads) = bereft();
@@ -411,7 +418,7 @@ fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds()
     let seen = Seen::default();
     // Its number decides that another shard has it.
     let again = GroupId(12);
-    start_found(&shards, again, LogSource::UncleanRecovery(found), &seen);
+    start_found(&shards, again, lossless_recovery(found), &seen);
     let begun = status(&shards, again);
     assert!(begun.failure.is_none(), "{:?}", begun.failure);
     assert!(begun.members.is_alone(ReplicaId(1)) && begun.term.0 > term.0 + 100);
@@ -431,10 +438,7 @@ fn a_group_that_lost_its_majority_begins_again_with_all_that_one_replica_holds()
     let late = fs.crash(CrashMode::PowerDropped, 1);
     threads.stop();
     for (fs, origin) in [
-        (
-            early,
-            LogSource::UncleanRecovery as fn(FoundLog) -> LogSource,
-        ),
+        (early, lossless_recovery as fn(FoundLog) -> LogSource),
         (late, LogSource::Recovered),
     ] {
         let Opened { store, logs, .. } = open(&fs);

@@ -93,6 +93,8 @@ pub struct RestoreTopic {
     pub holds_retention: bool,
     /// As [`TopicRestore::later`](super::TopicRestore::later).
     pub later: Vec<Range<u64>>,
+    /// As [`TopicRestore::started_ms`](super::TopicRestore::started_ms).
+    pub started_ms: Option<i64>,
     /// As [`CreateTopic::avoid`](crate::CreateTopic::avoid).
     pub avoid: BTreeSet<BrokerId>,
     /// Check only.

@@ -42,7 +42,10 @@ impl BackupEvent {
             Self::DamageReported(_) | Self::Reset { .. } | Self::Pruned { .. } => true,
             Self::PointKept { point, .. } => point.is_extra,
             Self::TopicRestored(restored) => {
-                restored.with_groups || restored.holds_retention || !restored.later.is_empty()
+                restored.with_groups
+                    || restored.holds_retention
+                    || !restored.later.is_empty()
+                    || restored.started_ms.is_some()
             }
             _ => false,
         };

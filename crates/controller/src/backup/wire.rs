@@ -13,7 +13,7 @@ use super::{
 records! {
     PointId as wire::PointId { cluster: cluster_id, number, tenure }
     KeptPoint as wire::KeptPoint {
-        id else "a point has no name",
+        id else "a restore point has no name",
         time_ms,
         is_exact,
         ordinal,
@@ -43,11 +43,12 @@ records! {
         since,
         with_groups,
         holds_retention,
-        later
+        later,
+        started_ms
     }
     Damage as wire::DamageReported { points, groups: group_ids, reads }
     Succession as wire::ClusterRestored {
-        point else "a point is missing",
+        point else "a restore point is missing",
         origins,
         bucket: bucket_identity,
         next_group: next_group_id,
@@ -55,7 +56,7 @@ records! {
         is_trial
     }
     RestoreCluster as wire::RestoreClusterCommand {
-        point else "a point is missing",
+        point else "a restore point is missing",
         image,
         max_replicas,
         is_trial,
@@ -74,6 +75,7 @@ records! {
         with_groups,
         holds_retention,
         later,
+        started_ms,
         validate_only;
         without avoid
     }
@@ -83,7 +85,7 @@ variants! {
     BackupEvent as WireEvent {
         PointRequested {} as wire::PointRequested;
         PointBegun { tenure } as wire::PointBegun;
-        PointKept { point else "a point is missing", dropped } as wire::PointKept;
+        PointKept { point else "a restore point is missing", dropped } as wire::PointKept;
         ClusterRestored(succession);
         TopicRestored(restore);
         HoldReleased { adopted } as wire::HoldReleased;
@@ -109,7 +111,7 @@ variants! {
 
 enumerations! {
     HoldCause as wire::HoldCause { Upgrade, Recovery, NewClusterId, Restore, Trial }
-        else |_| Err("a hold has an unknown cause".to_owned());
+        else |_| Err("a deletion freeze has an unknown cause".to_owned());
 }
 
 impl From<PointId> for wire::PointId {
@@ -122,7 +124,7 @@ impl TryFrom<Option<wire::PointId>> for PointId {
     type Error = String;
 
     fn try_from(id: Option<wire::PointId>) -> Result<Self, String> {
-        Self::decode(id.ok_or("a point has no name")?)
+        Self::decode(id.ok_or("a restore point has no name")?)
     }
 }
 

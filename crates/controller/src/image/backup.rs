@@ -6,7 +6,7 @@ use std::sync::Arc;
 use highwater_proto::{CollectTree as _, TopicId};
 use uuid::Uuid;
 
-use super::{ClusterImage, no_topic};
+use super::{ClusterImage, FIRST_PARTITION_GROUP, no_topic};
 use crate::backup::{Backup, BackupEvent, Damage, HoldCause, KeptPoint, Succession};
 use crate::feature::BACKUP_FEATURE_LEVEL;
 
@@ -19,6 +19,11 @@ impl ClusterImage {
     /// Whether a client's topic asks for the bucket. `by_default` holds for one that does not say.
     pub fn wants_bucket(&self, by_default: bool) -> bool {
         (self.client_topics()).any(|it| it.config.tiering.is_uploaded(by_default))
+    }
+
+    /// Whether the cluster has never had a topic or a coordinator, and was not restored.
+    pub fn is_unused(&self) -> bool {
+        self.next.group == FIRST_PARTITION_GROUP
     }
 
     fn backup_mut(&mut self) -> &mut Backup {

@@ -124,7 +124,7 @@ impl ClusterImage {
 
     fn found_cluster(&mut self, cluster_id: Uuid, balances: bool) -> Result<(), String> {
         if let Some(founded) = self.cluster_id {
-            return Err(format!("cluster {founded} is founded a second time"));
+            return Err(format!("cluster {founded} is bootstrapped a second time"));
         }
         self.cluster_id = Some(cluster_id);
         self.was_founded_balancing = balances;

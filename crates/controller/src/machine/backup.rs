@@ -74,7 +74,8 @@ impl ControllerMachine {
         let exact = backup.newest_exact().map(|it| it.id.number);
         match &backup.hold {
             Some(hold) if exact <= Some(hold.since) => refuse(
-                "no exact point was taken since the hold began: every partition needs a leader",
+                "no consistent restore point was taken since the deletion freeze began: every \
+                 partition needs a leader",
             ),
             _ => Ok(BackupEvent::HoldReleased { adopted }),
         }
@@ -83,7 +84,7 @@ impl ControllerMachine {
     fn restore_topic(&self, command: RestoreTopic, disks: &Disks) -> Decided {
         let backup = self.view().backup();
         if backup.point(command.point).is_none() {
-            return refuse(format!("point {} is not kept any more", command.point));
+            return refuse(format!("restore point {} is no longer kept", command.point));
         }
         if backup.pruned_topics.contains_key(&command.source) {
             return refuse("highwater remote prune has given up the records of that topic");
@@ -97,6 +98,7 @@ impl ControllerMachine {
             with_groups: command.with_groups,
             holds_retention: command.holds_retention,
             later: command.later,
+            started_ms: command.started_ms,
         };
         let create = CreateTopic {
             topic_id: command.topic_id,
@@ -123,12 +125,13 @@ impl ControllerMachine {
             };
             return refuse(format!(
                 "only an empty cluster can be restored, and this one has {what}. Start new \
-                 brokers with empty data directories, and keep clients away from them"
+                 brokers with empty data directories and the same remote.url, or restore a single \
+                 topic of this cluster with --topic"
             ));
         }
-        let mut events = vec![Event::Backup(BackupEvent::ClusterRestored(succession(
-            &old, command,
-        )?))];
+        let own_id = self.view().cluster_id().unwrap_or_default();
+        let succession = succession(&old, own_id, command)?;
+        let mut events = vec![Event::Backup(BackupEvent::ClusterRestored(succession))];
         events.extend(self.settings_of(&old, command));
         let mut image = self.view().clone();
         let apply = |image: &mut ClusterImage, events: &[Event]| {
@@ -199,14 +202,15 @@ impl ClusterImage {
     pub fn check_prunable(&self) -> Result<(), Error> {
         if self.backup().hold.is_some() {
             return refuse(
-                "nothing is deleted from the bucket during a hold: highwater cluster health says \
-                 how to end it",
+                "nothing is deleted from the bucket during a deletion freeze: highwater cluster \
+                 health says how to end it",
             );
         }
         if self.backup().newest_exact().is_none() {
             return refuse(
-                "without an exact point it is not known which objects are needed. Enlarge the \
-                 bucket, or give the brokers another one and run highwater remote reset",
+                "without a consistent restore point it is not known which objects are needed. \
+                 Enlarge the bucket, or give the brokers another one and run highwater remote \
+                 reset",
             );
         }
         Ok(())
@@ -227,9 +231,13 @@ impl ClusterImage {
     }
 }
 
-fn succession(old: &ClusterImage, command: &RestoreCluster) -> Result<Succession, Error> {
-    let (Some(bucket), Ok(next)) = (old.bucket(), old.next.far_beyond()) else {
-        return refuse("the point's image is not that of a cluster with a bucket");
+fn succession(
+    old: &ClusterImage,
+    own_id: Uuid,
+    command: &RestoreCluster,
+) -> Result<Succession, Error> {
+    let (Some(bucket), Ok(next)) = (old.bucket(), old.next.far_beyond(own_id)) else {
+        return refuse("the restore point's image is not that of a cluster with a bucket");
     };
     let inherited = old.backup().inherited.keys().copied();
     Ok(Succession {
@@ -283,6 +291,9 @@ fn restored_topic(
         with_groups: false,
         holds_retention: false,
         later: Vec::new(),
+        started_ms: image
+            .has_feature(crate::Feature::SafeDefaults)
+            .then_some(command.by.at_ms),
     };
     Ok([
         Event::TopicCreated(Arc::new(topic)),

@@ -66,7 +66,7 @@ impl ClusterImage {
                     planned.push(plan(topic, index, partition, &brokers));
                 } else if is_new && !topic.is_internal() {
                     let problem = format!(
-                        "no other broker that is alive has room for partition {index} of topic \
+                        "no other broker that is alive has space for partition {index} of topic \
                          `{}`, of {} bytes. Add a broker, delete records, or raise \
                          cluster.balance_disk_percent",
                         topic.name,

@@ -65,7 +65,7 @@ impl ClusterImage {
                 }
                 Some(Trace::Held) | None => {
                     return Err(format!(
-                        "broker {broker} is up and its replica is not known to be damaged, so no \
+                        "broker {broker} is up and its replica is not known to be corrupt, so no \
                          recovery is needed"
                     ));
                 }

@@ -127,13 +127,18 @@ impl CoordinatorMachine {
 
     /// The state after `entries`, for a log that may have lost those that followed them: open
     /// transactions are aborted, their producers fenced, and pending resets of queues given up.
+    /// `repair_id` is given if this log has lost entries itself, and not only a participant's.
     ///
     /// # Errors
     /// [`InvalidEntry`] if an entry cannot be applied.
     pub fn snapshot_after_lost_entries(
         mut self,
         entries: impl Iterator<Item = CommittedEntry>,
+        repair_id: Option<u32>,
     ) -> Result<Bytes, InvalidEntry> {
+        if let Some(repair_id) = repair_id {
+            self.applied.repair_id = repair_id;
+        }
         for entry in entries {
             self.apply(&entry)?;
         }

@@ -87,8 +87,8 @@ pub enum Outcome {
 pub struct Confirmed {
     /// The generation of the queue's first opening or last reset.
     pub generation: u64,
-    /// The term in which its start was last confirmed. The records of later terms are new, whatever
-    /// their offsets.
+    /// The term in which its start was last confirmed. Only a leader of the previous release reads
+    /// it, in a rolling upgrade: that may give the offsets of lost records to new ones.
     pub term: Term,
 }
 

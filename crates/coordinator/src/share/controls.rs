@@ -39,7 +39,7 @@ impl<'a> ShareUpdate<'a> {
     }
 
     pub(crate) fn group(&self) -> &ShareGroup {
-        as_share(self.update.group()).expect("other kinds are refused, and new groups founded")
+        as_share(self.update.group()).expect("other kinds are refused, and new groups created")
     }
 
     pub(crate) fn record(&mut self, change: Change) {

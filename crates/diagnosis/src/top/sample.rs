@@ -43,7 +43,7 @@ pub(super) struct Partition {
 }
 
 /// What the leader of a partition says of its log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Log {
     pub(super) held: Held,
     pub(super) high_watermark: u64,
@@ -84,8 +84,8 @@ pub(super) struct Queue {
 
 impl Sample {
     /// `None` if the partition is not known, or its leader did not answer.
-    pub(super) fn held(&self, topic: &str, partition: u32) -> Option<Held> {
-        Some(self.topic(topic)?.partition(partition)?.log?.held)
+    pub(super) fn held(&self, topic: &str, partition: u32) -> Option<&Held> {
+        Some(&self.topic(topic)?.partition(partition)?.log.as_ref()?.held)
     }
 
     /// All partitions of the topics in which a group has a committed or assigned partition.

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use highwater_client::{
-    Admin, ApiError, BrokerDescription, Error, GroupKind, GroupSummary, PartitionDescription,
-    Reason, TopicDescription, TopicPlacement,
+    Admin, ApiError, BrokerDescription, ConfigDetail, Error, GroupKind, GroupSummary,
+    PartitionDescription, Reason, TopicDescription, TopicPlacement,
 };
 use highwater_proto::{CollectTree as _, SortIndirect as _};
 use tokio::time::timeout;
@@ -41,27 +41,63 @@ pub async fn sample(admin: &Admin) -> Result<(Sample, Option<Error>), Error> {
 }
 
 async fn topics(admin: &Admin, known: Vec<TopicPlacement>) -> Result<Vec<Topic>, Error> {
-    let asked = known.into_iter().map(|known| async move {
-        match timeout(PATIENCE, admin.topic(&known.name)).await {
-            Ok(Ok(topic)) => Ok(Some(Topic::from(topic))),
-            // It was deleted meanwhile.
-            Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
-            Ok(Err(error)) if !error.is_retriable() => Err(error),
-            // Its leaders are still known.
-            Ok(Err(_)) | Err(_) => Ok(Some(Topic::from(known))),
+    let mut requests = Vec::new();
+    for some in known.chunks(Admin::TOPICS_AT_ONCE) {
+        let names = Vec::from_iter(some.iter().map(|topic| topic.name.clone()));
+        requests.push(async move {
+            let described = admin.available_topics(&names, ConfigDetail::Omitted);
+            let described = within_patience(described).await;
+            (some, described)
+        });
+    }
+    let mut responses = stream::iter(requests).buffered(ASKED_AT_ONCE);
+    let mut topics = Vec::new();
+    let mut left_out = Vec::new();
+    while let Some((some, described)) = responses.next().await {
+        let Some(mut described) = described? else {
+            topics.extend(some.iter().cloned().map(Topic::from));
+            continue;
+        };
+        for known in some {
+            match described.remove(&known.name) {
+                Some(topic) => topics.push(Topic::from(topic)),
+                None => left_out.push(one_topic(admin, known.clone())),
+            }
         }
-    });
-    let asked = stream::iter(asked).buffered(ASKED_AT_ONCE);
-    asked
-        .try_filter_map(async |topic| Ok(topic))
-        .try_collect()
-        .await
+    }
+    let others = stream::iter(left_out).buffered(ASKED_AT_ONCE);
+    let others: Vec<_> = others.try_collect().await?;
+    topics.extend(others.into_iter().flatten());
+    Ok(topics)
+}
+
+/// `None` if the topic was deleted meanwhile.
+async fn one_topic(admin: &Admin, known: TopicPlacement) -> Result<Option<Topic>, Error> {
+    let described = async {
+        match admin.topic(&known.name).await {
+            Err(error) if error.reason() == Reason::UnknownTopicOrPartition => Ok(None),
+            described => Ok(Some(Topic::from(described?))),
+        }
+    };
+    let described = within_patience(described).await?;
+    Ok(described.unwrap_or_else(|| Some(Topic::from(known))))
+}
+
+/// `None` after a timeout or a passing failure. The page then shows only a topic's leaders.
+async fn within_patience<T>(
+    request: impl Future<Output = Result<T, Error>>,
+) -> Result<Option<T>, Error> {
+    match timeout(PATIENCE, request).await {
+        Ok(Ok(response)) => Ok(Some(response)),
+        Ok(Err(error)) if !error.is_retriable() => Err(error),
+        Ok(Err(_)) | Err(_) => Ok(None),
+    }
 }
 
 async fn groups(admin: &Admin) -> Result<Vec<Group>, Error> {
     let Ok(groups) = timeout(PATIENCE, admin.groups()).await else {
         let seconds = PATIENCE.as_secs();
-        let why = format!("groups have no coordinator that answers within {seconds} s");
+        let why = format!("groups have no coordinator that responds within {seconds} s");
         return Err(ApiError::new(Reason::CoordinatorNotAvailable, why).into());
     };
     let asked = groups?.into_iter().map(|listed| group(admin, listed));

@@ -105,19 +105,26 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
         let earlier = known.get(topic.id.as_slice());
         let (mut records, mut bytes, mut held) = (0, 0, 0);
         for partition in &topic.partitions {
-            let Some(log) = partition.log else { continue };
-            held += log.high_watermark.saturating_sub(log.held.start);
+            let Some(log) = &partition.log else { continue };
+            held += log
+                .held
+                .losses
+                .records_in(log.held.start..log.high_watermark);
             let was = match earlier {
                 None => Some((0, 0)),
                 Some(topic) => topic.partition(partition.number).and_then(position),
             };
             if let Some((was_high_watermark, was_bytes)) = was {
-                records += log.high_watermark.saturating_sub(was_high_watermark);
+                records += log
+                    .held
+                    .losses
+                    .records_in(was_high_watermark..log.high_watermark);
                 bytes += log.bytes.saturating_sub(was_bytes);
             }
         }
         let leaderless = topic.partitions.iter().filter(|each| each.leader.is_none());
-        let accuracy = |each: &Partition| Held::accuracy(each.log.map(|log| log.held), None);
+        let accuracy =
+            |each: &Partition| Held::accuracy(each.log.as_ref().map(|log| &log.held), None);
         TopicView {
             topic: topic.name.clone(),
             partitions: topic.partitions.len() as u64,
@@ -129,7 +136,7 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
             dirty_bytes: topic
                 .partitions
                 .iter()
-                .filter_map(|each| each.log?.dirty_bytes)
+                .filter_map(|each| each.log.as_ref()?.dirty_bytes)
                 .reduce(u64::saturating_add),
         }
     };
@@ -137,7 +144,7 @@ fn topics(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<TopicView> 
 }
 
 fn position(partition: &Partition) -> Option<(u64, u64)> {
-    let log = partition.log?;
+    let log = partition.log.as_ref()?;
     Some((log.high_watermark, log.bytes))
 }
 
@@ -159,7 +166,10 @@ fn groups(before: &Sample, after: &Sample, elapsed: Duration) -> Vec<GroupView> 
         let (lag, mut records) = (lags.reduce(u64::saturating_add), 0);
         for (place, &committed) in &group.committed {
             if let Some(was) = earlier.and_then(|group| group.committed.get(place)) {
-                records += committed.saturating_sub(*was);
+                records += match after.held(&place.0, place.1) {
+                    Some(held) => held.losses.records_in(*was..committed),
+                    None => committed.saturating_sub(*was),
+                };
             }
         }
         for (place, queue) in &group.queues.known {
@@ -206,7 +216,7 @@ mod tests {
                 held: Held {
                     start,
                     end,
-                    clean_offset: 0,
+                    ..Held::default()
                 },
                 high_watermark: end,
                 bytes,

@@ -47,7 +47,7 @@ pub struct Group {
 /// What only a share group has.
 #[derive(Debug, Serialize)]
 pub struct Share {
-    /// Whether it was founded over gRPC.
+    /// Whether it was created over gRPC.
     pub native: bool,
     pub queues: Vec<Queue>,
     /// Those that it sets. They take another right than the rest, so [`Group::ask`] leaves them
@@ -182,6 +182,7 @@ async fn partitions(
         let described = topics.get(&*place.topic);
         let described = described.and_then(|all| all.get(place.partition as usize));
         let held = described.and_then(Held::of);
+        let held = held.as_ref();
         let lag_seconds = match held.map(|held| lag::unread(committed, held.start..held.end)) {
             None => None,
             Some(unread) if unread.is_empty() => Some(0.0),

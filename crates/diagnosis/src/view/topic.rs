@@ -33,7 +33,8 @@ impl From<TopicDescription> for Topic {
     fn from(topic: TopicDescription) -> Self {
         let records = topic.records();
         let held = topic.partitions.iter().map(Held::of);
-        let records_accuracy = Accuracy::of_sum(held.map(|held| Held::accuracy(held, None)));
+        let records_accuracy =
+            Accuracy::of_sum(held.map(|held| Held::accuracy(held.as_ref(), None)));
         let configs = topic
             .configs
             .into_iter()

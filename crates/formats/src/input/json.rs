@@ -96,7 +96,13 @@ impl<'a> JsonDecoder<'a> {
                 &self.object[at..]
             ));
         }
-        let fields = JsonText(&self.object).fields()?;
+        let names_field = self.options.key_column.is_some() || self.options.value_column.is_some();
+        let fields = if self.objects == Some(Objects::Values) && !names_field {
+            // The object is sent whole, so nothing looks at its fields.
+            Vec::new()
+        } else {
+            JsonText(&self.object).fields()?
+        };
         let objects = *self.objects.get_or_insert_with(|| {
             if json_record::looks_like_record(&fields) {
                 return Objects::Records;
@@ -168,7 +174,12 @@ impl Decoder for JsonDecoder<'_> {
 fn token_length(text: &str) -> Option<usize> {
     let bytes = text.as_bytes();
     if !text.starts_with('"') {
-        let end = bytes.iter().position(|byte| b"{}[]:,\" \t".contains(byte));
+        let end = bytes.iter().position(|byte| {
+            matches!(
+                byte,
+                b'{' | b'}' | b'[' | b']' | b':' | b',' | b'"' | b' ' | b'\t'
+            )
+        });
         return Some(end.unwrap_or(bytes.len()).max(1));
     }
     let mut at = 1;

@@ -9,11 +9,12 @@ use crate::separator::Separator;
 /// How the input becomes records.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InputOptions {
-    /// The key ends at the first SEP of the line, such as '\t'; without it the line is the value
+    /// Split each line into key and value at the first SEP, such as '\t'. Without this option, the
+    /// whole line is the value
     #[arg(short = 'K', long, value_name = "SEP", conflicts_with = "key")]
     pub(super) key_separator: Option<Separator>,
 
-    /// One key for all records
+    /// Use this key for all records
     #[arg(short, long)]
     pub(super) key: Option<String>,
 
@@ -21,35 +22,38 @@ pub struct InputOptions {
     #[arg(short = 'Z', long)]
     pub(super) empty_as_null: bool,
 
-    /// Text: drop a byte-order mark, convert UTF-16, and take \r\n and \r as line ends
+    /// For text input: remove a byte-order mark, convert UTF-16 to UTF-8, and accept \r\n and \r as
+    /// line endings
     #[arg(long)]
     pub(super) normalize: bool,
 
-    /// JSON, CSV, TSV: what each object or row is [default: refuse input that could be either]
+    /// For JSON, CSV and TSV: whether each object or row is a value or a whole record [default:
+    /// detect, and reject ambiguous input]
     #[arg(long, value_name = "KIND")]
     pub(super) objects: Option<Objects>,
 
-    /// CSV, TSV, JSON: the column or field that holds the key
+    /// For JSON, CSV and TSV: the field or column that holds the key
     #[arg(long, visible_alias = "key-field", value_name = "NAME")]
     pub(super) key_column: Option<String>,
 
-    /// CSV, TSV, JSON: the column or field that holds the value [default: all, as a JSON object]
+    /// For JSON, CSV and TSV: the field or column that holds the value [default: all of them, as a
+    /// JSON object]
     #[arg(long, visible_alias = "value-field", value_name = "NAME")]
     pub(super) value_column: Option<String>,
 
-    /// CSV, TSV: the names of the columns, for input without a header row
+    /// For CSV and TSV: the column names, if the input has no header row
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub(super) columns: Vec<String>,
 
-    /// Send each record to the partition that `consume` printed for it
+    /// Send each record to the partition that the input specifies, as in the output of `consume`
     #[arg(long)]
     pub(super) keep_partitions: bool,
 
-    /// Ignore the first lines, such as a title
+    /// Skip this many lines at the start of the input, such as a title
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = parse_count)]
     pub(super) skip_lines: u64,
 
-    /// Leave out the first records, to continue after a failure
+    /// Skip this many records at the start of the input, to resume after a failure
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = parse_count)]
     pub skip_records: u64,
 
@@ -61,9 +65,9 @@ pub struct InputOptions {
 /// What the objects or rows of the input are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Objects {
-    /// Each is stored whole, as the value of a record
+    /// Store each object or row as the value of a record
     Values,
-    /// Each describes a record: key, value, headers and timestamp
+    /// Read a record's key, value, headers and timestamp from each object or row
     Records,
 }
 

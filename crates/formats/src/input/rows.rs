@@ -3,23 +3,28 @@
 //! Unlike the `csv` crate it refuses misplaced quotes instead of guessing, and tells `""` from an
 //! empty cell, which is how empty values differ from null.
 
+use std::ops::Range;
+
 use crate::lines::LINE_BYTES_MAX;
 
 /// Spreadsheets have no more columns than this.
 const CELLS_MAX: usize = 16_384;
 
 /// The cells of a row. `None` is an empty cell without quotes.
-pub(super) type Row = Vec<Option<String>>;
+pub(super) type Row<'a> = [Option<&'a str>];
 
-/// Collects a row, which may span lines.
+/// Collects a row, which may span lines. All rows use the same buffers.
 #[derive(Default)]
 pub(super) struct RowParser {
     pub(super) delimiter: char,
     /// Whether a space follows each delimiter, as in `a, b`.
     pub(super) is_spaced: bool,
-    cells: Row,
-    /// The quoted cell in which the last line ended.
-    open: Option<String>,
+    /// The cells without their quotes, one after another.
+    text: String,
+    /// Where each complete cell is in `text`.
+    cells: Vec<Option<Range<usize>>>,
+    /// Where the quoted cell begins in which the last line ended.
+    open: Option<usize>,
     bytes: usize,
 }
 
@@ -30,32 +35,47 @@ impl RowParser {
     }
 
     /// Takes a line, and returns the row if the line completes it.
-    pub(super) fn push(&mut self, line: &str, line_end: &str) -> Result<Option<Row>, &'static str> {
+    pub(super) fn push(
+        &mut self,
+        line: &str,
+        line_end: &str,
+    ) -> Result<Option<Vec<Option<&str>>>, &'static str> {
+        if !self.is_open() {
+            self.text.clear();
+            self.cells.clear();
+            self.bytes = 0;
+        }
         self.bytes += line.len() + line_end.len();
+        // For short cells, a predicate is faster than a `char` pattern, which calls `memcmp`.
+        let delimiter = self.delimiter;
+        let is_delimiter = |character| character == delimiter;
         let mut rest = line;
         while self.bytes <= LINE_BYTES_MAX && self.cells.len() < CELLS_MAX {
             if !self.is_open()
                 && let Some(inside) = rest.trim_start_matches(' ').strip_prefix('"')
             {
-                (self.open, rest) = (Some(String::new()), inside);
+                (self.open, rest) = (Some(self.text.len()), inside);
             }
-            if let Some(cell) = &mut self.open {
-                let Some(after) = read_quoted(rest, cell) else {
-                    cell.push_str(line_end);
+            if let Some(start) = self.open {
+                let Some(after) = read_quoted(rest, &mut self.text) else {
+                    self.text.push_str(line_end);
                     return Ok(None);
                 };
                 rest = after.trim_start_matches(' ');
-                self.cells.push(self.open.take());
+                self.open = None;
+                self.cells.push(Some(start..self.text.len()));
             } else {
-                let (cell, after) = rest.split_at(rest.find(self.delimiter).unwrap_or(rest.len()));
-                self.cells.push((!cell.is_empty()).then(|| cell.to_owned()));
+                let (cell, after) = rest.split_at(rest.find(is_delimiter).unwrap_or(rest.len()));
+                let range = self.text.len()..self.text.len() + cell.len();
+                self.text.push_str(cell);
+                self.cells.push((!cell.is_empty()).then_some(range));
                 rest = after;
             }
             if rest.is_empty() {
-                self.bytes = 0;
-                return Ok(Some(std::mem::take(&mut self.cells)));
+                let text_of = |cell: &Option<Range<usize>>| Some(&self.text[cell.clone()?]);
+                return Ok(Some(self.cells.iter().map(text_of).collect()));
             }
-            let next = rest.strip_prefix(self.delimiter);
+            let next = rest.strip_prefix(is_delimiter);
             rest = next.ok_or("text follows a closing quote; write a quote inside a cell twice")?;
             if self.is_spaced {
                 rest = rest.strip_prefix(' ').unwrap_or(rest);

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use highwater_client::schemas::Columns as ColumnTypes;
 use highwater_terminal::counted;
-use serde_json::Value;
+use serde_json::json;
 
 use super::options::{InputOptions, Objects};
 use super::reader::{Chunk, Decoder, Error, utf8};
@@ -23,9 +23,14 @@ const NO_HEADER: &str = "--skip-lines N skips a title, --columns LIST replaces a
 
 /// A row is a record.
 pub(super) struct TableDecoder<'a> {
+    parser: RowParser,
+    table: Table<'a>,
+}
+
+/// Makes records of parsed rows.
+struct Table<'a> {
     options: &'a InputOptions,
     encoding: &'a Encoding,
-    parser: RowParser,
     /// The line in which the present row began; 0 before the first.
     row_line: u64,
     columns: Option<Columns>,
@@ -36,14 +41,14 @@ impl<'a> TableDecoder<'a> {
     pub(super) fn new(options: &'a InputOptions, encoding: &'a Encoding, delimiter: char) -> Self {
         let mut parser = RowParser::default();
         parser.delimiter = delimiter;
-        Self {
+        let table = Table {
             options,
             encoding,
-            parser,
             row_line: 0,
             columns: None,
             has_noted_odd_row: false,
-        }
+        };
+        Self { parser, table }
     }
 
     /// Finds the delimiter in the first line. Whether the line only declares it, as for Excel.
@@ -64,9 +69,11 @@ impl<'a> TableDecoder<'a> {
         }
         false
     }
+}
 
-    fn take(&mut self, row: Row, chunk: &mut Chunk) -> Result<(), String> {
-        if row.iter().all(is_blank) {
+impl Table<'_> {
+    fn take(&mut self, row: &Row<'_>, chunk: &mut Chunk) -> Result<(), String> {
+        if are_blank(row) {
             chunk.blank_lines += 1;
             return Ok(());
         }
@@ -78,7 +85,7 @@ impl<'a> TableDecoder<'a> {
             )?);
         }
         if let Some(columns) = &self.columns {
-            if !self.has_noted_odd_row && !columns.are_printed_records && is_odd(&row) {
+            if !self.has_noted_odd_row && !columns.are_printed_records && is_odd(row) {
                 self.has_noted_odd_row = true;
                 let doubt = "may hold units or totals, and is taken as a record like any row";
                 chunk.notes.push(format!("line {} {doubt}", self.row_line));
@@ -86,7 +93,7 @@ impl<'a> TableDecoder<'a> {
             chunk.records.push((self.row_line, columns.record(row)?));
             return Ok(());
         }
-        let names: Vec<String> = row.into_iter().map(Option::unwrap_or_default).collect();
+        let names = Vec::from_iter(row.iter().map(|name| name.unwrap_or_default().to_owned()));
         let columns = Columns::new(&names, self.options, self.encoding)?;
         if !columns.are_printed_records && columns.key.or(columns.value).is_none() {
             // Nothing confirms that this row is not data.
@@ -104,30 +111,33 @@ impl Decoder for TableDecoder<'_> {
     fn decode(&mut self, line: Line, line_end: &str, chunk: &mut Chunk) -> Result<(), Error> {
         let text = utf8(&line)?;
         if !self.parser.is_open() && !text.trim().is_empty() {
-            let is_first = std::mem::replace(&mut self.row_line, line.number) == 0;
+            let is_first = std::mem::replace(&mut self.table.row_line, line.number) == 0;
             if is_first && self.detect_delimiter(text) {
                 return Ok(());
             }
         }
         let taken = match self.parser.push(text, line_end) {
-            Ok(Some(row)) => self.take(row, chunk),
+            Ok(Some(row)) => self.table.take(&row, chunk),
             Ok(None) => Ok(()),
             Err(why) => Err(why.to_owned()),
         };
-        taken.map_err(|why| Error::Line(self.row_line, why))
+        taken.map_err(|why| Error::Line(self.table.row_line, why))
     }
 
     fn finish(&self) -> Result<(), Error> {
-        match self.parser.is_open() {
-            true => Err(Error::Line(self.row_line, "a quote is never closed".into())),
-            false => Ok(()),
+        if self.parser.is_open() {
+            let why = "a quote is never closed".into();
+            return Err(Error::Line(self.table.row_line, why));
         }
+        Ok(())
     }
 }
 
 /// What the columns mean.
 struct Columns {
     names: Vec<String>,
+    /// The names as JSON strings, so that they are not escaped again for each row.
+    json_names: Vec<String>,
     key: Option<usize>,
     /// None: the value is the whole row, as a JSON object.
     value: Option<usize>,
@@ -182,6 +192,7 @@ impl Columns {
         }
         Ok(Self {
             types,
+            json_names: names.iter().map(|name| json!(name).to_string()).collect(),
             names,
             key,
             value,
@@ -189,52 +200,61 @@ impl Columns {
         })
     }
 
-    fn record(&self, mut row: Row) -> Result<InputRecord, String> {
+    fn record(&self, row: &Row<'_>) -> Result<InputRecord, String> {
         let width = self.names.len();
-        if !row
-            .get(width..)
-            .is_some_and(|surplus| surplus.iter().all(is_blank))
-        {
+        if !row.get(width..).is_some_and(are_blank) {
             let cells = counted(row.len() as u64, "cell");
             return Err(format!(
                 "it has {cells} and the header has {width}; {NO_HEADER}"
             ));
         }
         if self.are_printed_records
-            && let Some(cells) = row.first_chunk_mut()
+            && let Some(cells) = row.first_chunk()
         {
-            return csv_record::read(std::mem::take(cells));
+            return csv_record::read(cells.map(|cell| cell.map(str::to_owned)));
         }
-        let key = self.key.and_then(|key| row[key].clone());
+        let key = self.key.and_then(|key| row[key]);
         // An empty cell is not null here: that would delete the key from a compacted topic.
         let value = match (self.value, &self.types) {
-            (Some(value), _) => row.swap_remove(value).unwrap_or_default(),
-            (None, Some(types)) => types.to_json(&row).map_err(unfit_value)?,
-            (None, None) => {
-                let cells = row.into_iter().map(Option::unwrap_or_default);
-                self.names.iter().zip(cells).collect::<Value>().to_string()
-            }
+            (Some(value), _) => row[value].unwrap_or_default().into(),
+            (None, Some(types)) => types.to_json(row).map_err(unfit_value)?.into_bytes(),
+            (None, None) => self.object_of_strings(row),
         };
         Ok(InputRecord {
-            key: key.map(Bytes::from),
+            key: key.map(|key| Bytes::copy_from_slice(key.as_bytes())),
             value: Some(value.into()),
             ..InputRecord::default()
         })
     }
+
+    /// The row as a JSON object in which every cell is a string.
+    fn object_of_strings(&self, row: &Row<'_>) -> Vec<u8> {
+        let members = self.json_names.iter().zip(row);
+        let members = members.map(|(name, cell)| (name, cell.unwrap_or_default()));
+        let bytes = members.clone().map(|(name, cell)| name.len() + cell.len());
+        let mut json = Vec::with_capacity(bytes.sum::<usize>() + r#":"","#.len() * row.len() + 1);
+        json.push(b'{');
+        for (number, (name, cell)) in members.enumerate() {
+            if number > 0 {
+                json.push(b',');
+            }
+            json.extend_from_slice(name.as_bytes());
+            json.push(b':');
+            serde_json::to_writer(&mut json, cell).expect("writing to a Vec cannot fail");
+        }
+        json.push(b'}');
+        json
+    }
 }
 
 /// Whether a row begins like those that spreadsheets have above and below their data.
-fn is_odd(row: &Row) -> bool {
-    let first = row
-        .first()
-        .and_then(Option::as_deref)
-        .unwrap_or_default()
-        .trim();
+fn is_odd(row: &Row<'_>) -> bool {
+    let first = row.first().copied().flatten().unwrap_or_default().trim();
     ["", "total", "totals", "sum"]
         .iter()
         .any(|word| first.eq_ignore_ascii_case(word))
 }
 
-fn is_blank(cell: &Option<String>) -> bool {
-    cell.as_deref().is_none_or(|text| text.trim().is_empty())
+fn are_blank(cells: &Row<'_>) -> bool {
+    cells.iter().flatten().all(|text| text.trim().is_empty())
 }

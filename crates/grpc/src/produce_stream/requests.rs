@@ -180,7 +180,7 @@ fn is_small(message: &v1::ProduceStreamRequest) -> bool {
 fn too_many() -> ApiError {
     let problem = format!(
         "{MAX_WAITING} small messages of the stream wait, besides those that are being stored: put \
-         several records into a message, or wait for answers before you send more"
+         several records into a message, or wait for responses before you send more"
     );
     ApiError::new(Reason::Throttled, problem)
 }

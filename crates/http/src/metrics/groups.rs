@@ -41,45 +41,49 @@ impl Groups {
         Self {
             size: catalog.gauges(
                 "highwater_group_size",
-                "Members of the group. 0: it has committed offsets or queues, and no members",
+                "Members of the group. 0 means that the group has committed offsets or queues, but \
+                 no members",
                 &["group"],
             ),
             group: Lag {
                 records: catalog.gauges(
                     "highwater_group_lag_records",
-                    "Records that are there and that the group has not committed yet, in the \
-                     topics that it committed to. Partitions without a leader are left out",
+                    "Records that the group has not committed yet, in the topics for which it has \
+                     committed offsets. Partitions without a leader are left out",
                     &["group"],
                 ),
                 seconds: catalog.real_gauges(
                     "highwater_group_lag_seconds",
-                    "Age of the oldest unread record, by its timestamp; 0 if there is none. Absent \
-                     if no record has a timestamp",
+                    "Age of the oldest record that the group has not committed yet, by the \
+                     record's timestamp; 0 if there is no such record. Absent if no record has a \
+                     timestamp",
                     &["group"],
                 ),
             },
             topic: Lag {
                 records: catalog.gauges(
                     "highwater_group_topic_lag_records",
-                    "The same, of one topic",
+                    "Records in one topic that the group has not committed yet",
                     &["group", "topic"],
                 ),
                 seconds: catalog.real_gauges(
                     "highwater_group_topic_lag_seconds",
-                    "The same, of one topic",
+                    "Age of the oldest record in one topic that the group has not committed yet",
                     &["group", "topic"],
                 ),
             },
             partition: Lag {
                 records: catalog.gauges(
                     "highwater_group_partition_lag_records",
-                    "The same, for one partition. Absent if the groups on this page have more \
-                     than 10,000 partitions in total",
+                    "Records in one partition that the group has not committed yet. Absent if the \
+                     groups of this endpoint have more than 10,000 partitions in total",
                     &["group", "topic", "partition"],
                 ),
                 seconds: catalog.real_gauges(
                     "highwater_group_partition_lag_seconds",
-                    "The same, for one partition. Absent under the same condition",
+                    "Age of the oldest record in one partition that the group has not committed \
+                     yet. Absent if the groups of this endpoint have more than 10,000 partitions \
+                     in total",
                     &["group", "topic", "partition"],
                 ),
             },

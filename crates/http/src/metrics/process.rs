@@ -20,7 +20,7 @@ impl Process {
         catalog.section("Process");
         let build = catalog.gauges(
             "highwater_build_info",
-            "Always 1; the version is in its label",
+            "Always 1. The label holds the broker's version",
             &["version"],
         );
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
@@ -37,21 +37,21 @@ impl Process {
             ),
             resident_bytes: catalog.gauge(
                 "highwater_process_resident_memory_bytes",
-                "Memory of the process, mapped segments included: the operating system takes those \
-                 back when it needs to",
+                "Resident memory of the process, including memory-mapped segments, which the \
+                 operating system reclaims when it needs the memory",
             ),
             anonymous_bytes: catalog.gauge(
                 "highwater_process_anonymous_memory_bytes",
-                "Memory of the process without mapped files",
+                "Resident memory of the process, excluding memory-mapped files",
             ),
             threads: catalog.gauge("highwater_process_threads", "Threads of the process"),
             open_files: catalog.gauge(
                 "highwater_process_open_fds",
-                "Open file descriptors, connections among them",
+                "Open file descriptors, including connections",
             ),
             max_files: catalog.gauge(
                 "highwater_process_max_fds",
-                "File descriptors that the process may open",
+                "Maximum number of file descriptors that the process may open",
             ),
         }
     }

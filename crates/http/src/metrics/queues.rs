@@ -39,34 +39,35 @@ impl Queues {
         Self {
             records: catalog.gauges(
                 "highwater_queue_records",
-                "Records that are not done, by state: available, locked (a worker holds them), \
-                 waiting (for their back-off, due time or an open transaction), blocked (by an \
-                 earlier one of their key) or dead (until they are in the dead-letter topic)",
+                "Unfinished records, by state: available, locked (held by a worker), waiting (for \
+                 their back-off, their due time or an open transaction), blocked (by an earlier \
+                 record with the same key) or dead (not yet written to the dead-letter topic)",
                 &["group", "topic", "partition", "state"],
             ),
             outcomes: catalog.counters(
                 "highwater_queue_outcomes_total",
-                "Records since the queue's last reset, by outcome: accepted, rejected, exhausted \
-                 (they reached the delivery limit) or lost (to retention or a trim). A new leader \
-                 goes on with the same counts",
+                "Records finished since the queue's last reset, by outcome: accepted, rejected, \
+                 exhausted (reached the delivery limit) or lost (removed by retention or a trim). \
+                 The counts continue after a leader change",
                 &["group", "topic", "partition", "outcome"],
             ),
             age: catalog.real_gauges(
                 "highwater_queue_oldest_record_age_seconds",
-                "Age of the oldest record that is not done, by its timestamp; 0 if there is none. \
-                 Absent if it has no timestamp or is only in the bucket, and while the clock is in \
-                 doubt",
+                "Age of the oldest unfinished record, by its timestamp; 0 if there is no such \
+                 record. Absent if the record has no timestamp or is only in object storage, and \
+                 while the broker's clock is untrusted",
                 &["group", "topic", "partition"],
             ),
             dead_letters: catalog.gauges(
                 "highwater_queue_dead_letters",
-                "Dead letters that the queue keeps until they are replayed or discarded; those in \
-                 a dead-letter topic do not count",
+                "Dead letters that the queue keeps until they are replayed or discarded. Records \
+                 in a dead-letter topic are not counted",
                 &["group", "topic", "partition"],
             ),
             dead_letters_blocked: catalog.gauges(
                 "highwater_queue_dead_letters_blocked",
-                "1 while dead letters cannot be written; `highwater group explain` says why",
+                "1 while dead letters cannot be written. `highwater group explain` shows the \
+                 reason",
                 &["group", "topic", "partition"],
             ),
         }

@@ -11,72 +11,70 @@ use super::{MainPage, groups, queues, topics};
 const PREAMBLE: &str = "\
 # Metrics
 
-A broker shows its metrics on its HTTP listener (`server.http.address`, `127.0.0.1:7412` by \
-        default), in Prometheus' text format:
+A broker serves its metrics in the Prometheus text format on its HTTP listener \
+        (`server.http.address`, `127.0.0.1:7412` by default). The listener has these endpoints:
 
-| page | what is there |
+| endpoint | content |
 |---|---|
-| `/metrics` | everything below but the last four sections |
-| `/metrics/topics` | series per topic |
-| `/metrics/groups` | the lag of the consumer groups that the broker coordinates, and the queues \
-        in the partitions that it leads, as of the moment in which the page is asked for |
-| `/metrics/users` | series per user, with `auth.methods`: the first 1,000 users since the \
-        broker started, and all further ones as `other` |
-| `/livez` | 200 while the process runs |
-| `/readyz` | 200 while the broker serves clients, 503 while it starts, catches up after its \
-        start, stops, or can write nothing; the body says what is wrong |
-| `/may-stop` | 200 if the cluster can [do without this broker](../run/upgrade.md) now, 503 if \
-        not; the body says why |
+| `/metrics` | All metrics on this page, except for the last four sections. |
+| `/metrics/topics` | Series per topic. |
+| `/metrics/groups` | The lag of the consumer groups that the broker coordinates, and the queues \
+        in the partitions that the broker leads. Both are measured at scrape time. |
+| `/metrics/users` | Series per user, if `auth.methods` is set. The first 1,000 users since the \
+        broker started get their own series, and all further users are counted as `other`. |
+| `/livez` | 200 while the process runs. |
+| `/readyz` | 200 while the broker serves clients. 503 while the broker is starting, catching up \
+        after its start, stopping, or unable to write anything. The body describes the problem. |
+| `/may-stop` | 200 if the cluster can [do without this broker](../run/upgrade.md) now, and 503 \
+        otherwise. The body gives the reason. |
 
 ```yaml
 scrape_configs:
   - job_name: highwater
     static_configs: [{ targets: [\"127.0.0.1:7412\"] }]
-  - job_name: highwater-topics          # if wanted; less often where there are thousands of topics
+  - job_name: highwater-topics          # optional; scrape less often with thousands of topics
     metrics_path: /metrics/topics
     scrape_interval: 1m
     static_configs: [{ targets: [\"127.0.0.1:7412\"] }]
-  - job_name: highwater-groups          # if wanted, of all brokers
+  - job_name: highwater-groups          # optional; scrape every broker
     metrics_path: /metrics/groups
     scrape_interval: 30s
     static_configs: [{ targets: [\"127.0.0.1:7412\"] }]
 ```
 
-A dashboard for Grafana is in \
-        [deploy/grafana/highwater.json](../../deploy/grafana/highwater.json), alert \
-        rules for Prometheus are in
-[deploy/prometheus/alerts.yml](../../deploy/prometheus/alerts.yml).
+A Grafana dashboard is in [deploy/grafana/highwater.json](../../deploy/grafana/highwater.json), \
+        and Prometheus alert rules are in \
+        [deploy/prometheus/alerts.yml](../../deploy/prometheus/alerts.yml).
 
-**No metric has a label for the partition**, but for those of the lag and of queues. A broker may \
-        hold 10,000 of them, which would make as many series for each metric;
-`highwater topic describe` shows a single one. The number of topics is not bounded either: what is \
-        told per topic is on a page of
-its own, read from numbers that the broker has anyhow, so that recording costs nothing per topic. \
-        Labels of the main page are
-methods, reasons of errors, listeners, shards and states, all few.
+**Labels.** Only the lag and queue metrics have a partition label. A broker may hold 10,000 \
+        partitions, so such a label would create 10,000 series per metric. To inspect a single \
+        partition, use `highwater topic describe`. The labels on `/metrics` have few values, such \
+        as methods, error reasons, listeners, shards and states. The number of topics can also be \
+        large, so per-topic metrics have their own endpoint. They are read from numbers that the \
+        broker keeps anyway, so recording them costs nothing per topic.
 
-The lag of a group is shown by the broker that coordinates it, per group, topic and partition; \
-        with more than 10,000 partitions on the page, not
-per partition. The leaders of the partitions are asked while the page is made, so that it costs \
-        nothing when nobody asks, and the numbers are as right
-after a change of leaders as before; a partition without a leader is left out, and so is a group \
-        without a coordinator. The lag in seconds is the
-age of the oldest record that is not committed yet, by the record's own timestamp: it shows how \
-        far behind a group is before it has read
-anything at the present rate, and needs no history. Producers whose clocks are wrong, or that send \
-        old events, make it wrong in the same way.
+**Consumer lag.** The broker that coordinates a group reports the group's lag per group, topic \
+        and partition. If the response would cover more than 10,000 partitions, the per-partition \
+        series are omitted. The broker queries the partition leaders during each scrape, so lag \
+        costs nothing between scrapes and stays accurate after a leader change. Partitions \
+        without a leader and groups without a coordinator are left out.
 
-A queue is shown by the leader of its partition, from its state and the timestamp of its oldest \
-        record. No other broker is asked, and an idle partition
-stays idle. With more than 2,000 queues on the page, those of a group in a topic are added up, and \
-        `partition` is empty.
+**Lag in seconds** is the age of the oldest record that the group has not committed yet, \
+        according to the record's own timestamp. This measure needs neither the group's current \
+        read rate nor any history. If producers have wrong clocks or send old events, the lag is \
+        off by the same amount.
 
-Histograms have buckets from 10 us to 10 s. Recording takes a few atomic operations and no lock. \
-        What is a level (sizes, queues,
-health) is read when the page is asked for.
+**Queues.** The leader of a queue's partition reports the queue, from the queue's state and the \
+        timestamp of its oldest record. A scrape contacts no other broker and does not wake an \
+        idle partition. If the response would cover more than 2,000 queues, the queues of each \
+        group and topic are summed, and the `partition` label is empty.
 
-This page is made from the code: `HIGHWATER_UPDATE_DOCS=1 cargo test -p highwater-http --lib \
-        metrics::reference` writes it.
+**Histograms and gauges.** Histograms of durations have buckets from 10 us to 10 s. Recording a \
+        value takes a few atomic operations and no lock. Gauges such as sizes, queue lengths and \
+        health are read at scrape time.
+
+This page is generated from the code. To update it, run `HIGHWATER_UPDATE_DOCS=1 cargo test -p \
+        highwater-http --lib metrics::reference`.
 ";
 
 /// Every metric that a broker shows.
@@ -154,16 +152,7 @@ fn named(text: &str) -> BTreeSet<String> {
 
 #[test]
 fn the_documentation_lists_every_metric() {
-    let path = path("docs/reference/metrics.md");
-    let expected = markdown();
-    if std::env::var_os("HIGHWATER_UPDATE_DOCS").is_some() {
-        std::fs::write(&path, &expected).unwrap();
-    }
-    let written = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(
-        written == expected,
-        "docs/reference/metrics.md is stale: run this test with HIGHWATER_UPDATE_DOCS=1"
-    );
+    highwater_testscript::pages::assert_page("docs/reference/metrics.md", &markdown());
 }
 
 #[test]

@@ -13,7 +13,7 @@ impl SlowTime {
         Self(catalog.real_counters(
             "highwater_slow_operation_seconds_total",
             "Time spent in operations that took 5 ms or longer. `highwater cluster slowlog` lists \
-             them",
+             these operations",
             &["kind"],
         ))
     }

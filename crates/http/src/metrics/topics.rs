@@ -42,8 +42,8 @@ impl Topics {
             ),
             held: catalog.gauges(
                 "highwater_topic_records",
-                "Records that the topic's partitions on this broker hold: high watermarks less log \
-                 starts",
+                "Records held by the topic's partitions on this broker: the sum of high watermark \
+                 minus log start offset, without lost records",
                 &["topic"],
             ),
         }
@@ -72,7 +72,10 @@ pub(crate) fn render(partitions: &HostedPartitions) -> String {
         }
         // The partitions of a topic share this count.
         sum.records = partition.shared.led_records();
-        sum.held += committed.end.0 - committed.start.0;
+        sum.held += partition
+            .shared
+            .losses()
+            .records_in(committed.start.0..committed.end.0);
     }
     let mut catalog = Catalog::default();
     let topics = Topics::new(&mut catalog);

@@ -106,12 +106,10 @@ impl<'a> DamagedLog<'a> {
         Self { found, parts }
     }
 
-    /// The applied state with this snapshot; `None` if `index` may not be committed.
+    /// The applied state with this snapshot. The entry at `index` need not be committed: a log with
+    /// other voters continues only in a recovery, which takes all its entries as committed.
     pub(super) fn applied_up_to(&self, index: RaftIndex, snapshot: Bytes) -> Option<AppliedState> {
         let log = &self.found.log;
-        if index > log.hard_state().commit && self.has_other_voters() {
-            return None;
-        }
         Some(AppliedState {
             index,
             term: log.term_at(index).ok()??,

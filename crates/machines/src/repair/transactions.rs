@@ -18,7 +18,7 @@ use super::{coordinator_logs, events, readable};
 pub struct Settlement {
     /// The transactions in doubt: where their records are, and their producers.
     pub in_doubt: Vec<(LogId, Range<Offset>, ProducerId)>,
-    /// The logs in which no transaction can be ended, because other replicas have a say.
+    /// The logs in which no transaction can be ended, because their members are not known.
     pub unsettled: BTreeSet<LogId>,
     /// Whether a partition loses entries. A producer that went on could then commit a part of a
     /// transaction, or an aborted one with its next.

@@ -11,7 +11,7 @@ use highwater_client::access::{
 };
 use highwater_proto::{CollectTree as _, SortIndirect as _};
 
-use super::Access;
+use super::{Access, Removal};
 
 /// What one request may change.
 const RULES_AT_ONCE: usize = 1_000;
@@ -21,7 +21,7 @@ pub(super) struct Sides<'a> {
     pub(super) target: &'a Access,
     /// All that the target may have from the source.
     pub(super) copied: &'a Access,
-    pub(super) prunes: bool,
+    pub(super) removal: Removal,
     /// The user who copies. It keeps its password, standing and rules in the target.
     pub(super) me: &'a str,
     pub(super) now_ms: i64,
@@ -46,7 +46,7 @@ impl fmt::Display for Step {
         match self {
             Self::User(name, action) => write!(f, "user \"{name}\": {}", action.name()),
             Self::Rules { remove, add } => {
-                write!(f, "rules: add {}, remove {}", add.len(), remove.len())?;
+                write!(f, "ACLs: add {}, remove {}", add.len(), remove.len())?;
                 remove.iter().try_for_each(|rule| write!(f, "\n  - {rule}"))
             }
             Self::Quota(QuotaChange { set, remove }) => {
@@ -69,6 +69,24 @@ pub(super) fn plan(sides: &Sides<'_>) -> Plan {
     plan
 }
 
+/// What lets somebody do more in the `target` than in the `source`, except the user `me`.
+pub(super) fn own_grants(source: &Access, target: &Access, me: &str) -> Vec<String> {
+    let mut grants = Vec::new();
+    if let (Some(source), Some(target)) = (&source.users, &target.users) {
+        let extra = target.values().filter(|it| !source.contains_key(&it.name));
+        let extra = extra.filter(|it| it.name != me && (it.is_admin || !it.verifiers.is_empty()));
+        grants.extend(extra.map(|user| format!("user \"{}\"", user.name)));
+    }
+    if let (Some(source), Some(target)) = (&source.rules, &target.rules) {
+        let extra = target
+            .difference(source)
+            .filter(|it| it.effect == Effect::Allow);
+        let extra = extra.filter(|rule| rule.principal.user_name() != Some(me));
+        grants.extend(extra.map(Rule::to_string));
+    }
+    grants
+}
+
 /// The users that are removed from the target.
 #[derive(Default)]
 struct Leaving<'a> {
@@ -88,16 +106,21 @@ impl Plan {
         let was_copied = |name| (sides.copied.users.iter()).any(|it| it.contains_key(name));
         let extra = target.keys();
         let extra = extra.filter(|name| !source.contains_key(*name) && *name != sides.me);
-        let (deleted, kept): (Vec<_>, Vec<_>) =
-            extra.partition(|it| sides.prunes || was_copied(*it));
-        self.keep("users", kept.len());
-        let (mut gains, mut leaving) = (Vec::new(), Leaving::default());
-        for name in deleted {
+        let mut gains = Vec::new();
+        let mut leaving = Leaving::default();
+        let mut kept = 0;
+        for name in extra {
             let step = |action| Step::User(name.clone(), action);
             let is_own = |rule: &&Rule| rule.principal.user_name() == Some(name.as_str());
             let mut rules = sides.target.rules.iter().flatten().filter(is_own);
             let user = &target[name];
-            if !user.is_blocked && !rules.any(|rule| rule.effect == Effect::Deny) {
+            let is_restricted = user.is_blocked || rules.any(|rule| rule.effect == Effect::Deny);
+            let goes_whole = sides.removal == Removal::All || was_copied(name);
+            if !goes_whole && sides.removal == Removal::Nothing {
+                kept += 1;
+                continue;
+            }
+            if !is_restricted {
                 self.steps.push(step(UserAction::Delete));
                 leaving.deleted.insert(name.as_str());
                 continue;
@@ -109,6 +132,10 @@ impl Plan {
             };
             let (losses, _) = user_actions(&bare, Some(user), sides.now_ms);
             self.steps.extend(losses.into_iter().map(step));
+            if !goes_whole {
+                kept += 1;
+                continue;
+            }
             if bare.is_blocked {
                 gains.push(step(UserAction::SetBlocked(false)));
             }
@@ -118,6 +145,19 @@ impl Plan {
             }
             leaving.restricted.insert(name.as_str());
         }
+        self.keep("users", kept);
+        gains.extend(self.update_users(source, target, sides));
+        (gains, leaving)
+    }
+
+    /// Plans what the source's users lose in the target. Returns the steps by which they gain.
+    fn update_users(
+        &mut self,
+        source: &BTreeMap<String, User>,
+        target: &BTreeMap<String, User>,
+        sides: &Sides<'_>,
+    ) -> Vec<Step> {
+        let mut gains = Vec::new();
         for (name, wanted) in source {
             let (losses, gained) = user_actions(wanted, target.get(name), sides.now_ms);
             if name != sides.me {
@@ -130,7 +170,7 @@ impl Plan {
                 self.remarks.push(remark);
             }
         }
-        (gains, leaving)
+        gains
     }
 
     fn rules(&mut self, sides: &Sides<'_>, leaving: &Leaving<'_>) {
@@ -153,8 +193,13 @@ impl Plan {
         let leaves = |rule: &Rule| {
             (rule.principal.user_name()).is_some_and(|it| leaving.restricted.contains(it))
         };
+        let is_removed = |rule: &Rule| match sides.removal {
+            Removal::Nothing => false,
+            Removal::Grants => rule.effect == Effect::Allow,
+            Removal::All => true,
+        };
         let (removed, kept): (Vec<_>, Vec<_>) =
-            extra.partition(|it| sides.prunes || was_copied(*it) || leaves(it));
+            extra.partition(|it| is_removed(it) || was_copied(*it) || leaves(it));
         self.keep("rules", kept.len());
         let removed = removed.into_iter().map(|rule| (false, rule));
         let mut changes = Vec::from_iter(added.map(|rule| (true, rule)).chain(removed));
@@ -185,7 +230,7 @@ impl Plan {
             let extra = current.keys().filter(|kind| !limits.contains_key(kind));
             let (remove, stay): (Vec<_>, Vec<_>) = extra
                 .copied()
-                .partition(|kind| sides.prunes || copied.contains_key(kind));
+                .partition(|kind| sides.removal == Removal::All || copied.contains_key(kind));
             kept += stay.len();
             limits.retain(|kind, limit| current.get(kind) != Some(limit));
             if !limits.is_empty() || !remove.is_empty() {
@@ -330,12 +375,12 @@ mod tests {
         }
     }
 
-    fn planned(source: &Access, target: &Access, copied: &Access, prunes: bool) -> Plan {
+    fn planned(source: &Access, target: &Access, copied: &Access, removal: Removal) -> Plan {
         plan(&Sides {
             source,
             target,
             copied,
-            prunes,
+            removal,
             me: "root",
             now_ms: 100,
         })
@@ -354,23 +399,42 @@ mod tests {
             rule("root", Effect::Allow, 1),
         ];
         let target = access(&[user("ada", &[]), user("root", &[])], &rules);
-        let kept = planned(&none, &target, &none, false);
+        let kept = planned(&none, &target, &none, Removal::Nothing);
         assert_eq!((kept.steps.len(), kept.remarks.len()), (0, 2));
         for plan in [
-            planned(&none, &target, &target, false),
-            planned(&none, &target, &none, true),
+            planned(&none, &target, &target, Removal::Nothing),
+            planned(&none, &target, &none, Removal::All),
         ] {
             assert_eq!(
                 lines(&plan),
-                ["user \"ada\": delete", "rules: add 0, remove 1"]
+                ["user \"ada\": delete", "ACLs: add 0, remove 1"]
             );
         }
         // A source without an authorizer says nothing about rules, and Kafka nothing about users.
         assert!(
-            planned(&Access::default(), &target, &none, true)
+            planned(&Access::default(), &target, &none, Removal::All)
                 .steps
                 .is_empty()
         );
+    }
+
+    #[test]
+    fn by_default_the_targets_own_grants_go_and_its_restrictions_stay() {
+        let users = ["ada", "bob", "root"].map(|name| user(name, &[("secret", None)]));
+        let allowed = rule("bob", Effect::Allow, 1);
+        let rules = [allowed.clone(), rule("bob", Effect::Deny, 2)];
+        let target = access(&users, &rules);
+        let none = access(&[], &[]);
+        assert_eq!(own_grants(&none, &target, "root").len(), 3);
+        let plan = planned(&none, &target, &none, Removal::Grants);
+        let expected = [
+            "user \"ada\": delete",
+            "user \"bob\": block",
+            "user \"bob\": edit-credentials",
+            "ACLs: add 0, remove 1",
+        ];
+        assert_eq!(lines(&plan), expected);
+        assert!(matches!(&plan.steps[3], Step::Rules { remove, .. } if *remove == [allowed]));
     }
 
     #[test]
@@ -388,13 +452,16 @@ mod tests {
             "user \"ada\": edit-credentials",
             "user \"bob\": block",
             "user \"bob\": edit-credentials",
-            "rules: add 0, remove 1",
+            "ACLs: add 0, remove 1",
             "user \"ada\": unblock",
             "user \"ada\": delete",
             "user \"bob\": unblock",
             "user \"bob\": delete",
         ];
-        assert_eq!(lines(&planned(&none, &target, &none, true)), expected);
+        assert_eq!(
+            lines(&planned(&none, &target, &none, Removal::All)),
+            expected
+        );
     }
 
     #[test]
@@ -402,7 +469,7 @@ mod tests {
         let allowed = (0..RULES_AT_ONCE).map(|topic| rule("ada", Effect::Allow, topic));
         let rules = Vec::from_iter(allowed.chain([rule("zoe", Effect::Deny, 0)]));
         let none = access(&[], &[]);
-        let plan = planned(&access(&[], &rules), &none, &none, false);
+        let plan = planned(&access(&[], &rules), &none, &none, Removal::Nothing);
         let [Step::Rules { add, .. }, Step::Rules { .. }] = &plan.steps[..] else {
             panic!("{plan:?}");
         };
@@ -412,7 +479,14 @@ mod tests {
     #[test]
     fn a_shortened_grace_period_is_copied() {
         let until = |end| access(&[user("ada", &[("old", Some(end)), ("new", None)])], &[]);
-        let steps = |end| lines(&planned(&until(160), &until(end), &until(end), false));
+        let steps = |end| {
+            lines(&planned(
+                &until(160),
+                &until(end),
+                &until(end),
+                Removal::Nothing,
+            ))
+        };
         assert_eq!(steps(86_400_000), ["user \"ada\": rotate"]);
         assert!(steps(900).is_empty());
     }
@@ -424,13 +498,17 @@ mod tests {
             ..user("ada", &[("old", Some(160)), ("new", None)])
         };
         let (source, none) = (access(&[blocked], &[]), access(&[], &[]));
-        let plan = planned(&source, &none, &none, false);
+        let plan = planned(&source, &none, &none, Removal::Nothing);
         let expected = ["block", "set-password", "rotate"].map(|it| format!("user \"ada\": {it}"));
         assert_eq!(lines(&plan), expected);
         let Step::User(_, UserAction::SetPassword { grace, .. }) = &plan.steps[2] else {
             panic!("{plan:?}");
         };
         assert_eq!(*grace, Duration::from_millis(60));
-        assert!(planned(&source, &source, &none, false).steps.is_empty());
+        assert!(
+            planned(&source, &source, &none, Removal::Nothing)
+                .steps
+                .is_empty()
+        );
     }
 }

@@ -21,7 +21,7 @@ const PREFIXED: i8 = 4;
 
 pub(super) async fn describe(brokers: &Brokers) -> Result<Access> {
     let mut access = Access::default();
-    let users = "users, because Kafka's protocol does not tell their passwords; create them with \
+    let users = "users, because the Kafka protocol does not tell their passwords; create them with \
                  `highwater user create`, or import from a profile if the source is Highwater";
     access.left_out.push(users.into());
     add_rules(brokers, &mut access).await?;
@@ -44,7 +44,7 @@ async fn add_rules(brokers: &Brokers, access: &mut Access) -> Result<()> {
     };
     let response = brokers.ask_any(1..=3, &request).await?;
     if response.error_code == ErrorCode::SecurityDisabled {
-        let why = "rules, because the source has no authorizer";
+        let why = "ACLs, because the source has no authorizer";
         access.left_out.push(why.into());
         return Ok(());
     }
@@ -55,7 +55,7 @@ async fn add_rules(brokers: &Brokers, access: &mut Access) -> Result<()> {
             match rule(resource, acl) {
                 Ok(rule) => drop(rules.insert(rule)),
                 Err(error) => access.left_out.push(format!(
-                    "a rule for {} on \"{}\": {error}",
+                    "an ACL for {} on \"{}\": {error}",
                     acl.principal, resource.resource_name
                 )),
             }

@@ -55,8 +55,8 @@ impl Connection {
         let stream: Box<dyn Stream> = match tls {
             Some(tls) => Box::new(tls.handshake(address, tcp).await.map_err(|error| {
                 failure(address, format!("TLS failed: {error}")).remedy(
-                    "check that the listener uses TLS, and its authority: --kafka-tls-ca. It may \
-                     also need --kafka-tls-certificate",
+                    "check that the listener uses TLS, and its CA: --kafka-tls-ca. It may also \
+                     need --kafka-tls-certificate",
                 )
             })?),
             None => Box::new(tcp),
@@ -117,7 +117,7 @@ impl Connection {
         let frame = self.round_trip(frame).await?;
         match header.decode_response_within(frame, MAX_RESPONSE_BYTES) {
             Ok((id, response)) if id == header.correlation_id => Ok(response),
-            Ok(_) => Err(failure(&self.address, "it answered another request")),
+            Ok(_) => Err(failure(&self.address, "it responded to another request")),
             Err(error) => Err(failure(
                 &self.address,
                 format!("malformed response: {error}"),
@@ -158,7 +158,10 @@ fn failure(address: &str, why: impl Display) -> Error {
 }
 
 fn silence(address: &str, waited: Duration) -> Error {
-    failure(address, format!("no answer within {} s", waited.as_secs()))
+    failure(
+        address,
+        format!("no response within {} s", waited.as_secs()),
+    )
 }
 
 #[cfg(test)]

@@ -49,7 +49,8 @@ impl KafkaCluster {
         let brokers = Brokers::new(config);
         brokers.metadata(Some(&[])).await.map_err(|mut error| {
             // A listener with SASL answers ApiVersions, and hangs up on anything else.
-            let remedy = "if the listener requires a login, add --kafka-sasl and --kafka-user";
+            let remedy =
+                "if the listener requires authentication, add --kafka-sasl and --kafka-user";
             if is_anonymous {
                 error.remedy.get_or_insert_with(|| remedy.into());
             }
@@ -61,6 +62,15 @@ impl KafkaCluster {
 
 #[async_trait(?Send)]
 impl Cluster for KafkaCluster {
+    async fn id(&self) -> Result<String> {
+        let metadata = self.brokers.metadata(Some(&[])).await?;
+        Ok(topics::cluster_id(metadata.cluster_id))
+    }
+
+    fn is_native(&self) -> bool {
+        false
+    }
+
     async fn topic_names(&self) -> Result<Vec<String>> {
         topics::names(&self.brokers).await
     }

@@ -24,8 +24,8 @@ pub(super) fn check(code: ErrorCode, detail: Option<&str>) -> Result<()> {
         _ => ErrorKind::Permanent,
     };
     let message = match detail {
-        None | Some("") => format!("Kafka answers {code}"),
-        Some(detail) => format!("Kafka answers {code}: {detail}"),
+        None | Some("") => format!("Kafka returns {code}"),
+        Some(detail) => format!("Kafka returns {code}: {detail}"),
     };
     Err(Error::new(kind, message))
 }

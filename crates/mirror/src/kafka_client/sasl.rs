@@ -77,7 +77,8 @@ impl Sasl {
 
     async fn choose_mechanism(&self, connection: &mut Connection) -> Result<()> {
         let no_login = || {
-            Error::permanent("the Kafka listener takes no login").remedy("leave out --kafka-sasl")
+            Error::permanent("the Kafka listener does not accept authentication")
+                .remedy("leave out --kafka-sasl")
         };
         let version = connection.version(ApiKey::SaslHandshake, 1..=1);
         let version = version.map_err(|_| no_login())?;

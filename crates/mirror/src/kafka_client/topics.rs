@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use highwater_kafka::ErrorCode;
 use highwater_kafka::messages::{
     CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest, CreatePartitionsTopic,
@@ -9,6 +11,7 @@ use highwater_kafka::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource, IncrementallyAlterableConfig,
 };
 use highwater_proto::CollectTree as _;
+use uuid::Uuid;
 
 use super::brokers::Brokers;
 use super::connection::BROKER_TIMEOUT_MS;
@@ -21,19 +24,29 @@ const SET: i8 = 0;
 const UNSET: i8 = 1;
 const DEFAULT_REPLICAS: i16 = -1;
 
+/// Kafka prints a UUID in base64. As a UUID, the id of a Highwater cluster is the same over both
+/// protocols.
+pub(super) fn cluster_id(id: Option<String>) -> String {
+    let id = id.unwrap_or_default();
+    let bytes = URL_SAFE_NO_PAD.decode(&id).unwrap_or_default();
+    Uuid::from_slice(&bytes).map_or(id, |uuid| uuid.to_string())
+}
+
 pub(super) async fn names(brokers: &Brokers) -> Result<Vec<String>> {
     let topics = brokers.metadata(None).await?.topics;
     Ok(topics.into_iter().filter_map(|topic| topic.name).collect())
 }
 
 pub(super) async fn describe(brokers: &Brokers, name: &str) -> Result<Option<Topic>> {
-    let topic = only(brokers.metadata(Some(&[name])).await?.topics)?;
+    let metadata = brokers.metadata(Some(&[name])).await?;
+    let topic = only(metadata.topics)?;
     if topic.error_code == ErrorCode::UnknownTopicOrPartition {
         return Ok(None);
     }
     check(topic.error_code, None)?;
     Ok(Some(Topic {
         name: name.into(),
+        cluster: cluster_id(metadata.cluster_id),
         id: topic.topic_id.into(),
         partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
     }))

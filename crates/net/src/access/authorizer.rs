@@ -134,7 +134,7 @@ impl Authorizer {
         Err(ApiError::new(
             Reason::BrokerNotAvailable,
             "this broker serves only administrators, because the controller has not confirmed its \
-             access rules within auth.max_rule_age_ms: try again when it reaches the controller",
+             ACLs within auth.max_rule_age_ms: try again when it reaches the controller",
         ))
     }
 

@@ -70,6 +70,7 @@ pub const METHODS: &[(&str, Access)] = &[
     ("/highwater.v1.AdminService/CreateTopic", Topic(Create)),
     ("/highwater.v1.AdminService/DeleteTopic", Topic(Delete)),
     ("/highwater.v1.AdminService/DescribeTopic", Topic(Describe)),
+    ("/highwater.v1.AdminService/DescribeTopics", Filtered),
     ("/highwater.v1.AdminService/TrimPartitions", Topic(Delete)),
     ("/highwater.v1.AuthService/Login", Open),
     ("/highwater.v1.AuthService/WhoAmI", Open),
@@ -159,6 +160,7 @@ pub const METHODS: &[(&str, Access)] = &[
         "/highwater.v1.RecoveryService/RecoverPartition",
         Cluster(Alter),
     ),
+    ("/highwater.v1.RecoveryService/SkipOffsets", Topic(Write)),
     (
         "/highwater.v1.RemoteService/DescribeRemote",
         Cluster(Describe),

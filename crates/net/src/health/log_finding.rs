@@ -54,7 +54,9 @@ pub enum Help<'a> {
     },
     /// No other replica has the data: an operator must accept the loss with this command.
     AcceptLoss { repair_command: &'a str },
-    /// The same, unless the replicas that a move adds have taken over.
+    /// Its loss is accepted, but its log names other replicas, so it continues only in a recovery.
+    RecoverRepaired { topic: &'a str },
+    /// As `AcceptLoss`, unless the replicas that a move adds have taken over.
     AwaitMove {
         topic: &'a str,
         index: PartitionIndex,
@@ -116,9 +118,13 @@ impl<'a> Help<'a> {
                 }
             }
             Self::AcceptLoss { repair_command } => format!(
-                "No other broker holds the partition. Writes are refused, and reads of what is \
-                 damaged. To continue without the lost records, stop the broker and run \
+                "No other broker holds the partition. Writes are refused, and so are reads of the \
+                 corrupt records. To continue without the lost records, stop the broker and run \
                  `{repair_command}`"
+            ),
+            Self::RecoverRepaired { topic } => format!(
+                "No other broker holds the partition. `highwater cluster recover {topic}` \
+                 continues with this replica"
             ),
             Self::AwaitMove {
                 topic,

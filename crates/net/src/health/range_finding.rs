@@ -144,7 +144,7 @@ impl From<RangeFinding<'_>> for HealthFinding {
             count => format!(" (the first of {count} ranges)"),
         };
         let message = format!(
-            "entries of partition {} of topic {} are damaged on this broker{more}: {}. {outlook}",
+            "entries of partition {} of topic {} are corrupt on this broker{more}: {}. {outlook}",
             found.partition, found.topic, found.range.reason
         );
         finding(state, FindingReason::SegmentDamaged, message)

@@ -122,7 +122,8 @@ impl Authenticator {
             return Ok(());
         }
         let methods = &self.sources.config.auth.methods;
-        let message = format!("this broker requires a login, by one of these methods: {methods}");
+        let message =
+            format!("this broker requires authentication, by one of these methods: {methods}");
         Err(self.refuse(origin, Method::None, Failure::new("no_credential", message)))
     }
 

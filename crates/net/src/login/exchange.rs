@@ -102,7 +102,8 @@ impl Authenticator {
             let methods = &self.sources.config.auth.methods;
             format!("this broker does not accept this kind of credential; it accepts: {methods}")
         } else {
-            "this broker has no logins (auth.methods): connect without credentials".to_owned()
+            "this broker has no authentication (auth.methods): connect without credentials"
+                .to_owned()
         };
         Failure::new("unsupported_mechanism", message)
     }

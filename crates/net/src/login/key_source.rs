@@ -31,7 +31,7 @@ pub(super) async fn fetch(config: &TokenConfig) -> Result<KeySet> {
     let thread = std::thread::Builder::new().name("token-keys".to_owned());
     thread.spawn(move || drop(sender.send(load(&config, proxy.as_deref()))))?;
     let loaded = tokio::time::timeout(limit, loading).await;
-    loaded.with_context(|| format!("no answer in {} s", limit.as_secs()))??
+    loaded.with_context(|| format!("no response in {} s", limit.as_secs()))??
 }
 
 /// Checks the files that `config` names, without the network.
@@ -152,7 +152,7 @@ impl Downloader {
         }
         let mut response = request.call().map_err(explain)?;
         let status = response.status();
-        ensure!(status == StatusCode::OK, "the server answered {status}");
+        ensure!(status == StatusCode::OK, "the server returned {status}");
         let body = response.body_mut().with_config().limit(MAX_BYTES as u64);
         body.read_to_vec().map_err(explain)
     }
@@ -182,10 +182,12 @@ fn authorization(token_file: &Path) -> Result<Option<HeaderValue>> {
 
 fn explain(error: ureq::Error) -> anyhow::Error {
     match error {
-        ureq::Error::Timeout(_) => anyhow!("no answer in {} s", TIMEOUT.as_secs()),
-        ureq::Error::BodyExceedsLimit(_) => anyhow!("the answer is above {} KiB", MAX_BYTES >> 10),
+        ureq::Error::Timeout(_) => anyhow!("no response in {} s", TIMEOUT.as_secs()),
+        ureq::Error::BodyExceedsLimit(_) => {
+            anyhow!("the response is above {} KiB", MAX_BYTES >> 10)
+        }
         ureq::Error::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
-            anyhow!("the connection closed before the answer was complete")
+            anyhow!("the connection closed before the response was complete")
         }
         ureq::Error::Io(error) => anyhow!("{error}"),
         error => anyhow!("{error}"),

@@ -17,11 +17,11 @@ pub struct Access {
 
 impl Access {
     pub(super) fn new(catalog: &mut Catalog) -> Self {
-        catalog.section("Access rules and quotas");
+        catalog.section("ACLs and quotas");
         Self {
             refused: catalog.counters(
                 "highwater_refused_operations_total",
-                "Operations that the access rules did not allow. The audit log names the clients",
+                "Operations that the ACLs denied. The audit log identifies the clients",
                 &["resource", "operation"],
             ),
             would_refuse: catalog.counter(

@@ -25,11 +25,12 @@ impl Compaction {
             ),
             failures: catalog.counter(
                 "highwater_compaction_failures_total",
-                "Cleaning passes that failed. They are tried again",
+                "Cleaning passes that failed. A failed pass is retried",
             ),
             read_bytes: catalog.counter(
                 "highwater_compaction_read_bytes_total",
-                "Bytes that the cleaner has read. A pass reads the dirty part at least twice",
+                "Bytes that the log cleaner has read. A pass reads the dirty part of a log at \
+                 least twice",
             ),
             removed_records: catalog.counter(
                 "highwater_compaction_removed_records_total",
@@ -41,7 +42,8 @@ impl Compaction {
             ),
             stuck_replicas: catalog.gauge(
                 "highwater_compaction_stuck_replicas",
-                "Replicas that are due for cleaning, which fails, is blocked or is turned off",
+                "Replicas that are due for cleaning, but whose cleaning fails, is blocked or is \
+                 disabled",
             ),
         }
     }

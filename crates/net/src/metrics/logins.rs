@@ -20,19 +20,23 @@ impl Logins {
     pub(super) fn new(catalog: &mut Catalog) -> Self {
         catalog.section("Logins");
         Self {
-            open: catalog.gauges("highwater_logins", "Logins that are in use", &["method"]),
+            open: catalog.gauges(
+                "highwater_logins",
+                "Authenticated logins that are currently in use",
+                &["method"],
+            ),
             failures: catalog.counters(
                 "highwater_login_failures_total",
-                "Logins that were refused. The audit log names user and address",
+                "Failed authentication attempts. The audit log has the user and the address",
                 &["method", "cause"],
             ),
             anonymous_requests: catalog.counter(
                 "highwater_anonymous_requests_total",
-                "Requests without a login that were served only because auth.enforce is false",
+                "Unauthenticated requests that were served only because auth.enforce is false",
             ),
             pending: catalog.gauge(
                 "highwater_pending_connections",
-                "Connections that have sent data and have not logged in yet",
+                "Connections that have sent data and have not authenticated yet",
             ),
             pending_dropped: catalog.counter(
                 "highwater_pending_dropped_total",
@@ -40,11 +44,13 @@ impl Logins {
             ),
             token_keys_age: catalog.gauge(
                 "highwater_token_keys_age_seconds",
-                "Time since auth.token.keys was last read. Tokens are refused after 24 hours",
+                "Time since the key set in auth.token.keys was last read. When the key set is \
+                 older than 24 hours, tokens are rejected",
             ),
             audit_dropped: catalog.counter(
                 "highwater_audit_dropped_total",
-                "Audit lines that were lost because they came faster than they could be written",
+                "Audit log lines that were dropped because they arrived faster than they could be \
+                 written",
             ),
         }
     }

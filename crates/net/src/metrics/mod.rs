@@ -88,37 +88,38 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
     Instruments {
         turn_seconds: catalog.histogram(
             "highwater_shard_turn_duration_seconds",
-            "Time that a shard's turn took: deciding, writing to logs, applying. A shard serves \
-             all of its partitions, so a long turn holds up all of them",
+            "Duration of one loop iteration of a shard thread, in which it processes commands, \
+             writes to logs and applies entries. A long iteration delays all partitions of the \
+             shard",
             SECONDS,
         ),
         turn_commands: catalog.histogram(
             "highwater_shard_turn_commands",
-            "Commands, mostly batches, that a shard handled in one turn. Turns without commands \
-             are not counted",
+            "Commands, mostly batches, that a shard handled in one loop iteration. Iterations \
+             without commands are not counted",
             COUNTS,
         ),
         sync_seconds: catalog.histogram(
             "highwater_journal_sync_duration_seconds",
             "Time to write the pending data to the journal and sync it. Every acknowledgement \
-             waits for one",
+             waits for a sync",
             SECONDS,
         ),
         group_turns: catalog.histogram(
             "highwater_journal_group_turns",
-            "Turns of shards that one sync of the journal made durable. More than 1: group commit \
-             is at work",
+            "Loop iterations of shards that one journal sync made durable. A value above 1 means \
+             that group commit is combining writes",
             COUNTS,
         ),
         group_bytes: catalog.histogram(
             "highwater_journal_group_bytes",
-            "Bytes written from one sync of the journal to the next, those of topics with \
-             write.caching among them",
+            "Bytes written between one journal sync and the next, including the bytes of topics \
+             with write.caching",
             BYTES,
         ),
         checkpoint_seconds: catalog.histogram(
             "highwater_checkpoint_duration_seconds",
-            "Duration of a checkpoint. Writes continue meanwhile",
+            "Duration of a storage checkpoint. Writes continue during a checkpoint",
             SECONDS,
         ),
         checkpoint_bytes: catalog.histogram(
@@ -128,7 +129,8 @@ fn instruments(catalog: &mut Catalog) -> Instruments {
         ),
         checkpoint_failures: catalog.counter(
             "highwater_checkpoint_failures_total",
-            "Checkpoints that failed. They are tried again; writing stops when the journal is full",
+            "Checkpoints that failed. A failed checkpoint is retried, and writes stop when the \
+             journal is full",
         ),
     }
 }

@@ -48,37 +48,39 @@ impl Peers {
         Self {
             up: catalog.gauges(
                 "highwater_peer_up",
-                "1 while the broker is up: heartbeats pass both ways, its disk and shards make \
-                 progress",
+                "1 while the other broker is up, which means that heartbeats pass in both \
+                 directions and that its disk and shards make progress",
                 &["broker"],
             ),
             downs: catalog.counters(
                 "highwater_peer_downs_total",
-                "How often a broker that was up was found down, by cause: silent, deaf, restarted, \
-                 disk, shard, gone",
+                "Times that another broker went down, by cause: silent (its heartbeats are \
+                 missing), deaf (it misses this broker's heartbeats), restarted, disk (stalled), \
+                 shard (stalled) or gone (no longer in the cluster)",
                 &["broker", "cause"],
             ),
             clock_differences: catalog.gauges(
                 "highwater_peer_clock_difference_seconds",
-                "Seconds that a broker's clock is ahead of this one's, as its last heartbeat \
-                 said; negative if it is behind. More than 300 either way: one of the two is \
-                 wrong, see CLOCK_SKEW",
+                "Seconds by which another broker's clock was ahead of this broker's at its last \
+                 heartbeat; negative if behind. Beyond 300 in either direction, one of the two \
+                 clocks is wrong: see the health finding CLOCK_SKEW",
                 &["broker"],
             ),
             connects: catalog.counters(
                 "highwater_peer_connects_total",
-                "Connections made to a broker. More than one: the connection broke, or the broker \
-                 restarted",
+                "Connections made to another broker. A value above 1 means that a connection broke \
+                 or that the other broker restarted",
                 &["broker"],
             ),
             queue_messages: catalog.gauges(
                 "highwater_peer_queue_messages",
-                "Raft messages that wait to be sent to a broker",
+                "Raft messages queued for another broker, by lane (control or data)",
                 &["broker", "lane"],
             ),
             queue_bytes: catalog.gauges(
                 "highwater_peer_queue_bytes",
-                "Bytes of those messages (limit: cluster.send_queue_bytes)",
+                "Bytes of Raft messages queued for another broker (limit: \
+                 cluster.send_queue_bytes)",
                 &["broker", "lane"],
             ),
             sent: catalog.counters(
@@ -92,15 +94,15 @@ impl Peers {
             ),
             lost: catalog.counters(
                 "highwater_peer_lost_messages_total",
-                "Raft messages that were not sent, by cause: queue (it was full, or there is no \
-                 connection), route (the replica's broker is unknown), form (it cannot be \
-                 encoded). Raft resends the messages that it needs",
+                "Raft messages that were not sent, by cause: queue (the queue was full, or there \
+                 is no connection), route (the replica's broker is unknown) or form (the message \
+                 cannot be encoded). Raft resends the messages that it needs",
                 &["cause"],
             ),
             refused: catalog.counters(
                 "highwater_peer_refused_messages_total",
                 "Messages from other brokers that this broker rejected, by cause. A few `unknown` \
-                 are normal while a broker starts or a topic is deleted; `damaged` points to \
+                 are normal while a broker starts or a topic is deleted; `damaged` indicates \
                  faulty network or memory",
                 &["cause"],
             ),

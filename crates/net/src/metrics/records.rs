@@ -24,31 +24,33 @@ impl Records {
         Self {
             produced_batches: catalog.counter(
                 "highwater_produced_batches_total",
-                "Record batches handed to their partitions. Refusals later on are in \
-                 highwater_request_errors_total",
+                "Record batches passed to their partitions. Batches that are rejected after that \
+                 are also counted in highwater_request_errors_total",
             ),
             produced_records: catalog.counter(
                 "highwater_produced_records_total",
-                "Records in those batches",
+                "Records in the batches passed to their partitions",
             ),
             produced_bytes: catalog.counter(
                 "highwater_produced_bytes_total",
-                "Bytes of those batches, compressed as they were sent",
+                "Bytes of the batches passed to their partitions, compressed as the producer sent \
+                 them",
             ),
             acknowledged: catalog.histogram(
                 "highwater_produce_acknowledgement_seconds",
-                "Time from the arrival of a batch to its outcome, on streams and in requests: the \
-                 producer's latency without the network",
+                "Time from the arrival of a batch to its acknowledgement or error, for both \
+                 streams and requests. This is the producer's latency without the network",
                 SECONDS,
             ),
             fetched_records: catalog.counter(
                 "highwater_fetched_records_total",
-                "Records in answers to fetches and subscriptions",
+                "Records in responses to fetches and subscriptions",
             ),
             fetched_bytes: catalog.counter(
                 "highwater_fetched_bytes_total",
-                "Bytes of those records: batches as stored, or decoded if the client asked for \
-                 that",
+                "Bytes of the records in responses to fetches and subscriptions. Batches count at \
+                 their stored size, or at their decoded size if the client asked for decoded \
+                 records",
             ),
         }
     }

@@ -25,16 +25,17 @@ impl Remote {
         Self {
             writes: catalog.counter(
                 "highwater_remote_writes_total",
-                "Requests that write an object",
+                "Requests that write an object to the bucket",
             ),
             reads: catalog.counter(
                 "highwater_remote_reads_total",
-                "Requests that read from the bucket: for readers, and to check what it holds",
+                "Requests that read from the bucket, either to serve readers or to verify the \
+                 bucket's contents",
             ),
             failures: catalog.counter(
                 "highwater_remote_failures_total",
-                "Requests that failed, or whose answer was not what had been written. They are \
-                 tried again",
+                "Requests to the bucket that failed, or that returned data different from what had \
+                 been written. These requests are retried",
             ),
             written_bytes: catalog.counter(
                 "highwater_remote_written_bytes_total",
@@ -46,16 +47,17 @@ impl Remote {
             ),
             deleted: catalog.counter(
                 "highwater_remote_deleted_objects_total",
-                "Objects that were deleted because no kept point needs them",
+                "Objects that were deleted because no retained restore point needs them",
             ),
             point_time: catalog.gauge(
                 "highwater_remote_point_timestamp_seconds",
-                "Time of the newest exact point of the backup; 0 if there is none",
+                "Time of the newest consistent restore point; 0 if there is none",
             ),
             unnamed: catalog.gauge(
                 "highwater_remote_unnamed_objects",
-                "Objects that no kept point names, and that this broker's last pass of the \
-                 collector had to leave: new ones, recent failed uploads, and files of others",
+                "Objects that no retained restore point refers to, but that this broker's last \
+                 garbage collection had to keep: new objects, recent failed uploads, and files \
+                 written by others",
             ),
             waiting_bytes: catalog.gauge(
                 "highwater_remote_waiting_bytes",
@@ -63,8 +65,8 @@ impl Remote {
             ),
             findings: catalog.gauge(
                 "highwater_remote_findings",
-                "Health findings of this broker about a bucket that fails, is another one, or \
-                 lacks objects",
+                "Serious health findings of this broker about the bucket, such as failing \
+                 requests, the wrong bucket, or missing objects",
             ),
         }
     }

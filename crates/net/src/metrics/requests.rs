@@ -31,8 +31,8 @@ impl Requests {
         catalog.section("Requests");
         let durations = catalog.histograms(
             "highwater_request_duration_seconds",
-            "Time from a call's headers to its answer, which for a stream is the start of its \
-             answer. Its count is the number of calls",
+            "Time from the arrival of a request's headers to its response, or to the start of the \
+             response for a stream. The histogram's count is the number of requests",
             &["method"],
             SECONDS,
         );
@@ -43,8 +43,8 @@ impl Requests {
         );
         let errors = catalog.counters(
             "highwater_request_errors_total",
-            "Calls that ended with an error, and errors of single partitions within answers, by \
-             the reason sent to the client",
+            "Requests that failed, and errors of individual partitions within responses, by the \
+             reason sent to the client",
             &["method", "reason"],
         );
         let methods = methods.iter().map(|name| Method {

@@ -23,18 +23,18 @@ impl Scrub {
             ),
             completed: catalog.gauge(
                 "highwater_scrub_completed_timestamp_seconds",
-                "When all replicas on this broker were last read through, in seconds since 1970; \
-                 0 until that has happened since startup",
+                "When scrubbing last completed a pass over all replicas on this broker, in seconds \
+                 since the Unix epoch; 0 if no pass has completed since startup",
             ),
             damaged_ranges: catalog.gauge(
                 "highwater_damaged_ranges",
-                "Ranges that running replicas on this broker cannot read, and that are not \
+                "Corrupt ranges that running replicas on this broker cannot read, and that are not \
                  repaired yet",
             ),
             repaired_segments: catalog.counter(
                 "highwater_repaired_segments_total",
-                "Damaged segments that were repaired from other replicas. If it grows, check the \
-                 disk",
+                "Corrupt segments that were repaired from other replicas. If this counter grows, \
+                 check the disk",
             ),
         }
     }

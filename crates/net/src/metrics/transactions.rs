@@ -41,7 +41,8 @@ impl Transactions {
             ),
             oldest_seconds: catalog.real_gauge(
                 "highwater_transactions_oldest_open_seconds",
-                "Age of the oldest of them. Readers of committed records wait for it",
+                "Age of the oldest open transaction that this broker coordinates. Consumers with \
+                 read_committed wait for that transaction",
             ),
         }
     }

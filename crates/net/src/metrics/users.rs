@@ -40,23 +40,23 @@ impl Users {
         Self {
             produced_bytes: catalog.counters(
                 "highwater_user_produced_bytes_total",
-                "Bytes that the user sent to be appended, as producer_byte_rate counts them",
+                "Bytes that the user produced, as counted for the producer_byte_rate quota",
                 &["principal"],
             ),
             fetched_bytes: catalog.counters(
                 "highwater_user_fetched_bytes_total",
-                "Bytes that the user read, as consumer_byte_rate counts them",
+                "Bytes that the user fetched, as counted for the consumer_byte_rate quota",
                 &["principal"],
             ),
             refused: catalog.counters(
                 "highwater_user_refused_operations_total",
-                "Operations of the user that the access rules did not allow, also while \
-                 auth.enforce is false",
+                "Operations of the user that the ACLs did not allow, including operations that \
+                 were served because auth.enforce is false",
                 &["principal"],
             ),
             throttled_seconds: catalog.real_counters(
                 "highwater_user_throttled_seconds_total",
-                "Time for which the user was delayed because it exceeded a quota",
+                "Time for which the user was delayed for exceeding a quota",
                 &["principal"],
             ),
             catalog,

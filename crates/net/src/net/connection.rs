@@ -18,6 +18,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::transport::server::Connected;
 
+use super::direct::GrpcService;
 use super::listener::ListenerName;
 use super::pending::{MAX_BYTES_BEFORE_LOGIN, Place};
 use super::relayed::Relayed;
@@ -194,6 +195,13 @@ impl Connection {
             transport,
             first_words,
             _listing: listing,
+        }
+    }
+
+    /// Lets the broker that made this connection call `service` directly, if it is relayed.
+    pub(super) fn accept_direct_calls(&self, service: &GrpcService) {
+        if let Transport::Relayed(relayed) = &self.transport {
+            relayed.direct.open(service, &self.info);
         }
     }
 

@@ -350,7 +350,7 @@ fn too_late(deadline: Duration) -> ApiError {
     ApiError::new(
         Reason::RequestTimedOut,
         format!(
-            "no answer within {} ms, the deadline of the call; it may still be carried out",
+            "no response within {} ms, the deadline of the call; it may still be carried out",
             deadline.as_millis()
         ),
     )

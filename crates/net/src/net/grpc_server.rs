@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 
+use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use tokio_util::sync::CancellationToken;
@@ -19,7 +20,9 @@ pub fn serve_grpc(
     listeners: Vec<Listener>,
     drain: Option<CancellationToken>,
 ) -> BoxFuture<'static, Result<(), Error>> {
-    let connections = futures::stream::select_all(listeners);
+    let direct_service = service.clone();
+    let connections = futures::stream::select_all(listeners)
+        .inspect_ok(move |connection| connection.accept_direct_calls(&direct_service));
     match drain {
         Some(drain) => {
             let signal = drain.cancelled_owned();

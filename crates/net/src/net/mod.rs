@@ -3,6 +3,7 @@
 mod authentication;
 mod call_span;
 mod connection;
+mod direct;
 mod gate;
 mod grpc_server;
 mod half_open;
@@ -28,6 +29,7 @@ mod stall;
 pub use authentication::Authentication;
 pub use call_span::{CALL_TARGET, trace_calls};
 pub use connection::{Connection, ConnectionInfo};
+pub use direct::{DirectCalls, DirectTarget};
 pub use gate::{GateLayer, caller, explain};
 pub use grpc_server::serve_grpc;
 pub use listener::{Connections, HalfOpenLimits, Listener, ListenerName};

@@ -23,15 +23,16 @@ use crate::audit::{Audit, Event};
 const ROOT: u32 = 0;
 /// How often a connection is looked at until the other end has accepted it.
 const ACCEPT_POLL: Duration = Duration::from_millis(5);
-const REMEDY: &str = "with logins enforced, brokers without TLS must run as one system user on one \
-     machine; otherwise set `server.peer.tls = true` on all brokers, without \
-     `server.peer.connect_plaintext`, or, if everybody who can reach the peer port may administer \
-     the cluster, `cluster.seeds` and `insecure = true`";
+const REMEDY: &str = "with authentication enforced, brokers without TLS must run as one system \
+     user on one machine; otherwise set `server.peer.tls = true` on all brokers, \
+     without `server.peer.connect_plaintext`, or, if everybody who can reach the \
+     peer port may administer the cluster, `cluster.seeds` and `insecure = true`";
 /// For a broker that has TLS and still connects without it.
-const REMEDY_IN_ROUNDS: &str = "with logins enforced, `server.peer.connect_plaintext` needs \
-     brokers of one system user on one machine. Remove it if all brokers have `server.peer.tls`; \
-     otherwise set `insecure = true` until the last round of turning TLS on. Until then, everybody \
-     who can reach the peer port may administer the cluster";
+const REMEDY_IN_ROUNDS: &str = "with authentication enforced, `server.peer.connect_plaintext` \
+     needs brokers of one system user on one machine. Remove it if all \
+     brokers have `server.peer.tls`; otherwise set `insecure = true` \
+     until the last round of turning TLS on. Until then, everybody who \
+     can reach the peer port may administer the cluster";
 
 /// The ids of the system users who are let in.
 #[derive(Clone, Debug)]

@@ -115,7 +115,7 @@ impl Stalls {
             if is_waiting && stalled_ms >= millis(timeout) {
                 warn!(
                     stalled_ms,
-                    "a client does not read its answer: its connection is closed"
+                    "a client does not read its response: its connection is closed"
                 );
                 progress.connection.0.cancel();
                 return false;

@@ -77,9 +77,9 @@ impl Lists {
         } = self.keys;
         let message = |name| {
             format!(
-                "an authority {name} in {authorities} has signed none of the lists in its name in \
-                 {revoked}, so all its {holders} are refused. Add a list that it has signed: \
-                 authorities with one name and different keys need a list each"
+                "the CA {name} in {authorities} has signed none of the lists in its name in \
+                 {revoked}, so all its {holders} are refused. Add a list that it has signed: CAs \
+                 with one name and different keys need a list each"
             )
         };
         self.unverified.iter().map(message).collect()
@@ -96,9 +96,9 @@ impl Lists {
         if !self.unrelated.is_empty() {
             let names = Vec::from_iter(self.unrelated.iter().map(String::as_str)).join("; ");
             doubts.push(format!(
-                "no list in {revoked} is of an authority in {authorities}. They are of {names}, \
-                 and revoke nothing unless {holders} present that as an intermediate authority. \
-                 Add the lists of the trusted authorities"
+                "no list in {revoked} is from a CA in {authorities}. They are from {names}, and \
+                 revoke nothing unless {holders} present that as an intermediate CA. Add the lists \
+                 of the trusted CAs"
             ));
         }
         doubts
@@ -139,8 +139,8 @@ impl Lists {
         format!(
             "the file that {} names has lost the revocation list of {authority}, or has an older \
              one. The previous list stays in use until a restart, which lets in what only that \
-             list revokes. Put the authority's newest list into the file; to drop the list on \
-             purpose, restart the broker",
+             list revokes. Put the CA's newest list into the file; to drop the list on purpose, \
+             restart the broker",
             self.keys.revoked
         )
     }

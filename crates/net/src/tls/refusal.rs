@@ -56,7 +56,7 @@ impl Refusal {
         let (cause, check, problem) = match error.get_ref()?.downcast_ref::<Error>() {
             Some(Error::NoCertificatesPresented) => {
                 let problem = "the client shows no certificate: it has none, or one from another \
-                    authority or with an unsupported key";
+                    CA or with an unsupported key";
                 ("no_credential", None, problem.to_owned())
             }
             Some(Error::InvalidCertificate(error)) => classify(error),
@@ -102,8 +102,8 @@ fn classify(error: &CertificateError) -> (&'static str, Option<&'static str>, St
         }
         CertificateError::UnknownRevocationStatus => {
             let problem = "no list of its issuer in server.tls.client_revoked, or for a broker in \
-                server.tls.peer_revoked, has that issuer's signature: get the list again from the \
-                authority";
+                server.tls.peer_revoked, has that issuer's signature: get the list \
+                again from the CA";
             invalid("revocation", problem.to_owned())
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -112,8 +112,8 @@ fn classify(error: &CertificateError) -> (&'static str, Option<&'static str>, St
         CertificateError::NotValidYetContext { .. } => invalid("not_before", error.to_string()),
         CertificateError::InvalidPurposeContext { .. } => invalid("usage", error.to_string()),
         CertificateError::UnknownIssuer => {
-            let problem = "the certificate is from an authority that is not trusted, or comes \
-                without its intermediate certificates";
+            let problem = "the certificate is from a CA that is not trusted, or comes without its \
+                intermediate certificates";
             invalid("issuer", problem.to_owned())
         }
         CertificateError::BadSignature => invalid("signature", error.to_string()),

@@ -89,8 +89,7 @@ impl<S: Unpin> Revocable<S> {
     }
 }
 
-const REVOKED: &str =
-    "the other end's certificate is revoked, or its authority is no longer trusted";
+const REVOKED: &str = "the other end's certificate is revoked, or its CA is no longer trusted";
 
 /// Waits until the TLS files in use meet a condition.
 async fn wait_for(tls: &Tls, is_met: impl Fn(&Material) -> bool) {

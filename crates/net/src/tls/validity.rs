@@ -97,7 +97,7 @@ fn problem(error: &Error, now: UnixTime, usage: Usage) -> Problem {
         },
         Error::RequiredEkuNotFoundContext(_) => Problem::OtherUsage(usage),
         Error::UnknownIssuer => Problem::Untrusted(
-            "another authority issued it, or the file lacks an intermediate certificate".to_owned(),
+            "another CA issued it, or the file lacks an intermediate certificate".to_owned(),
         ),
         error => Problem::Untrusted(
             Flaw::of_webpki(error).map_or_else(|| error.to_string(), |flaw| flaw.to_string()),

@@ -34,7 +34,10 @@ impl ControllerStart<'_> {
             "the controller restarts with this broker as its only member, under a new cluster id; \
              changes that others acknowledged after its last entry are lost"
         );
-        let origin = LogSource::UncleanRecovery(FoundLog::new(newest));
+        let origin = LogSource::UncleanRecovery {
+            found: FoundLog::new(newest),
+            is_lossy: true,
+        };
         self.start_from(replica, origin).await?;
         let failure = self.shards.status(CONTROLLER_GROUP).await?;
         if let Some(failure) = failure.and_then(|status| status.failure) {

@@ -117,7 +117,7 @@ impl ControllerStart<'_> {
         self.await_leadership().await?;
         let cluster_id = Uuid::new_v4();
         self.adopt(cluster_id).await?;
-        info!(%cluster_id, "cluster founded");
+        info!(%cluster_id, "cluster bootstrapped");
         self.commit_cluster_id(cluster_id).await?;
         Ok(FOUNDING_REPLICA)
     }
@@ -174,7 +174,7 @@ impl ControllerStart<'_> {
             Freshness::Unconfirmed { responses, needed } => warn!(
                 answers = responses,
                 needed,
-                "too few of the other brokers answer to tell whether the data directory is an old \
+                "too few of the other brokers respond to tell whether the data directory is an old \
                  copy of itself"
             ),
         }

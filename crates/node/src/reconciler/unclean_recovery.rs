@@ -31,7 +31,10 @@ impl Reconciler {
             self.release(location, old).await?;
         }
         let origin = match self.parts.recovered.get(&log).cloned() {
-            Some(found) => LogSource::UncleanRecovery(found),
+            Some(found) => LogSource::UncleanRecovery {
+                found,
+                is_lossy: start.is_lossy,
+            },
             None if self.begins_without_log(location) => self.new_log(&start),
             None => {
                 let reason = "it was chosen to recover its partition, but its log is missing";

@@ -69,16 +69,16 @@ fn old_point(backup: &Backup, notes: &Notes, interval: Duration) -> Option<Healt
     }
     let state = match newest {
         Some(_) => format!(
-            "the newest exact point of the backup is {} s old",
+            "the newest consistent restore point is {} s old",
             age.as_secs()
         ),
-        None => "the backup has no exact point".to_owned(),
+        None => "the backup has no consistent restore point".to_owned(),
     };
     let flaw =
-        (notes.flaw.as_deref()).unwrap_or("the bucket does not answer, or is still being written");
+        (notes.flaw.as_deref()).unwrap_or("the bucket does not respond, or is still being written");
     let message = format!(
-        "{state}: {flaw}. A restore would lack what came later. Every partition needs a leader \
-         whose broker can write to the bucket; highwater remote points shows what each point \
+        "{state}: {flaw}. A restore would lack later records. Every partition needs a leader whose \
+         broker can write to the bucket; highwater remote points shows what each restore point \
          lacks. If the bucket is full, delete topics and run highwater remote prune"
     );
     Some(warning(FindingReason::RemotePointOld, message))
@@ -92,9 +92,10 @@ fn held(cause: HoldCause) -> HealthFinding {
              run highwater remote release"
         }
         HoldCause::Recovery => {
-            "a log may have gone back in a recovery, so nothing is deleted from the bucket. Its \
-             last points may have records that the brokers lack: get them with highwater remote \
-             restore --topic TOPIC --point NUMBER --as NEW, then run highwater remote release"
+            "a log may have gone back in a recovery, so nothing is deleted from the bucket. The \
+             last restore points may have records that the brokers lack: get them with highwater \
+             remote restore --topic TOPIC --point NUMBER --as NEW, then run highwater remote \
+             release"
         }
         HoldCause::NewClusterId => {
             "the cluster has a new id, so nothing is deleted from the bucket. Once no cluster with \
@@ -132,8 +133,8 @@ fn damaged(backup: &Backup) -> Option<HealthFinding> {
     }
     let message = format!(
         "the bucket has lost objects of {} partitions, or the backup was reset. The leaders write \
-         again what their disks have, and until then no point is exact. highwater remote verify \
-         says which records are missing. Turn off any lifecycle rule of the bucket",
+         again what their disks have, and until then no restore point is consistent. highwater \
+         remote verify says which records are missing. Turn off any lifecycle rule of the bucket",
         backup.suspects.len()
     );
     Some(warning(FindingReason::RemoteMissing, message))
@@ -144,8 +145,8 @@ fn differing(defaults: &BTreeMap<BrokerId, bool>) -> Option<HealthFinding> {
     let (disabled, _) = defaults.iter().find(|(_, is_enabled)| !**is_enabled)?;
     let message = format!(
         "remote.enable_by_default is true on broker {enabled} and false on broker {disabled}. \
-         Points have all topics, but broker {disabled} uploads and evicts only those that ask for \
-         it. Give all brokers the same value"
+         Restore points have all topics, but broker {disabled} uploads and evicts only those that \
+         ask for it. Give all brokers the same value"
     );
     Some(warning(FindingReason::RemoteConfigDiffers, message))
 }
@@ -161,7 +162,7 @@ fn shared(sharing: &Sharing, backup: &Backup) -> Option<HealthFinding> {
         ),
         (Some(claim), None) => format!(
             "a fork or a restored cluster needs this cluster's objects, and says so with {claim}. \
-             Delete that object once that cluster is gone for good"
+             Delete that object once that cluster is permanently gone"
         ),
         (None, None) => return None,
     };
@@ -176,22 +177,22 @@ fn uncollected(notes: &Notes) -> Option<HealthFinding> {
         (Some(error @ highwater_backup::Error::Lost { .. }), _) => (
             FindingReason::RemoteMissing,
             format!(
-                "nothing is deleted from the bucket while a kept point cannot be read: {error}. \
-                 {ADVICE}, or give up the older points with highwater remote prune"
+                "nothing is deleted from the bucket while a kept restore point cannot be read: \
+                 {error}. {ADVICE}, or delete the older restore points with highwater remote prune"
             ),
         ),
         (Some(error), _) => (
             FindingReason::RemoteBehind,
             format!(
-                "objects that no point needs cannot be deleted: {error}. If the bucket \
+                "objects that no restore point needs cannot be deleted: {error}. If the bucket \
                  refuses, allow the brokers to list and delete objects"
             ),
         ),
         (None, Some(path)) => (
             FindingReason::RemoteMissing,
             format!(
-                "the bucket lacks {} of the objects that kept points name, such as {path}. \
-                 highwater remote verify says which records they held. {ADVICE}. After \
+                "the bucket lacks {} of the objects that kept restore points refer to, such as \
+                 {path}. highwater remote verify says which records they held. {ADVICE}. After \
                  highwater cluster upgrade, the brokers write again what their disks have",
                 notes.absent.count
             ),

@@ -121,7 +121,7 @@ impl Jobs {
                 return Next::Soon;
             }
             Err(error) => {
-                warn!(%error, "the collector cannot finish its pass");
+                warn!(%error, "garbage collection cannot finish");
                 // Until that point is dropped, no pass gets far enough to miss other objects.
                 if is_news && matches!(error, Error::Lost { .. }) {
                     self.parts.report_wide_loss(&error.to_string()).await;
@@ -133,7 +133,7 @@ impl Jobs {
             info!(
                 objects = done.deleted,
                 bytes = done.deleted_bytes,
-                "objects that no point needs were deleted from the bucket"
+                "objects that no restore point needs were deleted from the bucket"
             );
         }
         self.parts.metrics.unnamed.set(done.unnamed.cast_signed());

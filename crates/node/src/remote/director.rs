@@ -149,7 +149,7 @@ impl Jobs {
                     self.note(|notes| (notes.flaw, notes.failures) = (flaw, 0));
                 }
                 Err(reason) => {
-                    warn!(reason, "a point of the backup cannot be taken");
+                    warn!(reason, "a restore point cannot be taken");
                     self.note(|it| (it.flaw, it.failures) = (Some(reason), it.failures + 1));
                     let pause = interval.min(parts.period() * LOOKS_AFTER_FAILURE);
                     let is_reset = |now: &Arc<ClusterImage>| now.bucket() != image.bucket();
@@ -210,9 +210,9 @@ impl Jobs {
         match root.flaws.first() {
             Some(flaw) => warn!(
                 number = root.id.number,
-                flaw, "a point of the backup is not exact"
+                flaw, "a restore point is inconsistent"
             ),
-            None => debug!(number = root.id.number, "a point of the backup is taken"),
+            None => debug!(number = root.id.number, "a restore point is taken"),
         }
         let (image, own) = (self.parts.cluster.image(), root.id.cluster);
         let looking = (self.bucket).work(None, move |it| Sharing::find(it, own, image.backup()));
@@ -368,7 +368,7 @@ impl Jobs {
             .map(|id| timeout(limit, self.ask(*id, instruction, step)));
         let mut answers = Vec::new();
         for (broker, answer) in brokers.iter().zip(join_all(Vec::from_iter(asked)).await) {
-            match answer.unwrap_or_else(|_| Err("it does not answer in time".to_owned())) {
+            match answer.unwrap_or_else(|_| Err("it does not respond in time".to_owned())) {
                 Ok(taken) => {
                     all.brokers.push(*broker);
                     all.may_have_committed |= taken.may_have_committed;

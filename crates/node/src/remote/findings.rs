@@ -80,6 +80,7 @@ impl Troubles {
         let open = parts.bucket.iter().flat_map(|it| it.exposed_folders());
         findings.extend(open.map(|folder| exposed(&folder)));
         findings.extend(of_backup);
+        findings.extend(parts.restore_wait_finding());
         for new in findings
             .iter()
             .filter(|it| !self.reported.contains(&it.reason))

@@ -167,5 +167,9 @@ pub(crate) fn longest_notice(config: &RemoteConfig) -> Duration {
 
 async fn in_time(check: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
     let answer = tokio::time::timeout(CHECK_LIMIT, check).await;
-    answer.unwrap_or_else(|_| Err(super::unavailable(format!("no answer in {CHECK_LIMIT:?}"))))
+    answer.unwrap_or_else(|_| {
+        Err(super::unavailable(format!(
+            "no response in {CHECK_LIMIT:?}"
+        )))
+    })
 }

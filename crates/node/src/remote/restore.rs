@@ -10,10 +10,11 @@ use std::sync::Arc;
 use futures::{StreamExt as _, stream};
 use highwater_backup::{Contents, Entry, Error, Root, Seed, later};
 use highwater_consensus::{self as consensus, Beginning, Members, ReplicaId, ShardOperation};
-use highwater_controller::backup::PointId;
+use highwater_controller::backup::{KeptPoint, PointId, TopicRestore};
 use highwater_controller::{ClusterImage, Partition};
 use highwater_machines::HostedPartition;
-use highwater_partition::PartitionRole;
+use highwater_partition::{PartitionRole, RestoreGap};
+use highwater_proto::loss::LossCause;
 use highwater_proto::{CollectTree as _, PartitionIndex, TopicIdPartition};
 use highwater_storage::mutex::lock;
 use highwater_storage::{StagedFrom, Staging};
@@ -39,15 +40,16 @@ struct Blank {
     keeps_queues: bool,
     /// The offsets of the chunks after the point, if the replica gets only those.
     later: Option<Range<u64>>,
+    gap: Option<RestoreGap>,
 }
 
 /// Why a restore cannot go on, and what to do.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Stuck {
     #[error(
-        "{0}. The broker keeps trying. highwater remote verify names all lost objects: bring them \
-         back, or take another point. For that, delete a restored topic, or give a restored \
-         cluster empty data directories"
+        "{0}. The broker keeps trying. highwater remote verify names all lost objects: put them \
+         back, or use another restore point. To use another, delete a restored topic, or give a \
+         restored cluster empty data directories"
     )]
     Unreadable(String),
     #[error(
@@ -127,6 +129,7 @@ impl Jobs {
                         },
                         keeps_queues: restore.source == restore.topic || restore.with_groups,
                         later: restore.later.get(index.0 as usize).cloned(),
+                        gap: gap_of(restore, point).filter(|_| !topic.is_internal()),
                     });
                 } else if placed.founders.first() == Some(&status.replica) {
                     operate(here, ShardOperation::Campaign { group: here.group });
@@ -186,8 +189,16 @@ impl Jobs {
                 staging => Some(staging.map_err(failed)?),
             },
         };
+        let mut gap = blank.gap;
+        let records = entry.as_ref().and_then(Entry::records);
+        if let Some(gap) = &mut gap
+            && records.is_none_or(|records| records.is_left_out)
+        {
+            // The point lacks records that the offsets of groups and other topics count on.
+            gap.cause = LossCause::Failure;
+        }
         let loading = self.bucket.work(None, move |objects| {
-            let sown = Seed::of(entry.as_ref()).sow(objects, |frames| {
+            let sown = Seed::of(entry.as_ref()).sow(objects, gap, |frames| {
                 let appended = staging.as_mut().map(|staging| staging.append(frames));
                 appended.transpose().map(drop).map_err(failed)
             })?;
@@ -207,6 +218,20 @@ impl Jobs {
         debug!(partition = ?here, "a replica is restored");
         Ok(())
     }
+}
+
+/// The offsets that the partitions of a restored topic skip. A topic keeps its id only if it comes
+/// back with its cluster.
+fn gap_of(restore: &TopicRestore, point: &KeptPoint) -> Option<RestoreGap> {
+    let cause = if restore.source == restore.topic && point.is_exact {
+        LossCause::ClusterRestore
+    } else {
+        LossCause::Failure
+    };
+    Some(RestoreGap {
+        started_ms: restore.started_ms?,
+        cause,
+    })
 }
 
 /// Whether a new cluster id has taken a first replica's right to begin the group. The controller

@@ -165,7 +165,7 @@ impl RangeRepairs {
         progress.failures = progress.failures.saturating_add(1);
         if progress.failures == ATTEMPTS {
             let reason = &progress.setback;
-            warn!(partition = ?here, reason, "a damaged range cannot be fetched");
+            warn!(partition = ?here, reason, "a corrupt range cannot be fetched");
         }
         self.hand_over(here, partition, &progress.sources);
         if progress.failures < ATTEMPTS {
@@ -181,6 +181,7 @@ impl RangeRepairs {
                 reason: range.reason.to_string(),
             },
             has_peers: partition.replicas.len() > 1,
+            is_repaired: false,
         };
         progress.prospect = prospect(self.replicas.case(&patient), &progress.sources);
         // Only the leader serves readers. With no whole replica to take over, they would wait for
@@ -292,7 +293,7 @@ impl RangeRepairs {
         info!(
             partition = ?here,
             damage = &*range.reason,
-            "a damaged segment was repaired from another replica"
+            "a corrupt segment was repaired from another replica"
         );
         Ok(())
     }
@@ -314,7 +315,7 @@ impl RangeRepairs {
             let (group, to) = (here.group, successor.id);
             let transfer = ShardOperation::TransferLeader { group, to };
             if let Err(error) = here.shards.operate(group, transfer) {
-                debug!(partition = ?here, %error, "a damaged leader cannot hand over yet");
+                debug!(partition = ?here, %error, "a corrupt leader cannot step down yet");
             }
         }
     }
@@ -356,7 +357,7 @@ async fn install(
 
 /// Closes the active segment if `range` is in it, and returns the replica's commit index.
 async fn seal(here: &HostedPartition, range: &DamagedRange) -> Result<RaftIndex, Setback> {
-    let busy = || Setback::Here("the replica does not answer".to_owned());
+    let busy = || Setback::Here("the replica does not respond".to_owned());
     let (group, segments) = (here.group, here.reader.segments());
     if (segments.last()).is_some_and(|last| !last.sealed && last.first_index < range.missing.to) {
         let rolled = here.shards.operate(group, ShardOperation::Roll { group });

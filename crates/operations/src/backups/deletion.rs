@@ -49,7 +49,7 @@ impl Backups {
             return None;
         }
         let taken = timeout_at(by, self.take_point()).await;
-        let late = "no point was complete in time (remote.delete_wait_ms)";
+        let late = "no restore point was complete in time (remote.delete_wait_ms)";
         let mut failure = taken.unwrap_or_else(|_| Err(late.to_owned())).err();
 
         let newest = self
@@ -61,7 +61,8 @@ impl Backups {
             .last()
             .map(|it| it.id);
         let reading = timeout_at(within(READ_LIMIT), self.ends_in(newest, topic.id)).await;
-        let ends = reading.unwrap_or_else(|_| Err("the bucket does not answer in time".to_owned()));
+        let ends =
+            reading.unwrap_or_else(|_| Err("the bucket does not respond in time".to_owned()));
         let ends = ends.unwrap_or_else(|reason| {
             failure.get_or_insert(reason);
             BTreeMap::new()
@@ -103,7 +104,7 @@ impl Backups {
                 Some(point) => {
                     let number = point.id.number;
                     return Err(format!(
-                        "point {number} is not exact: highwater remote points says why"
+                        "restore point {number} is inconsistent: highwater remote points says why"
                     ));
                 }
                 None => images
@@ -131,10 +132,7 @@ impl Backups {
         let entries = reading.await.map_err(|it| it.message)?;
         let ends = entries.values().filter_map(|entry| {
             let records = entry.records()?;
-            Some((
-                entry.partition.index,
-                records.state.offsets().start.0 + records.count(),
-            ))
+            Some((entry.partition.index, records.end().0))
         });
         Ok(ends.collect_tree())
     }

@@ -41,8 +41,8 @@ impl Chosen {
         planned.groups.clear();
         planned.queues.clear();
         self.notes.push(
-            "these are only the records that were uploaded after the point. Each partition ends \
-             at another moment, so a transaction may be incomplete"
+            "these are only the records that were uploaded after the restore point. Each partition \
+             ends at another moment, so a transaction may be incomplete"
                 .to_owned(),
         );
         Ok(())
@@ -62,16 +62,16 @@ impl Chosen {
         };
         for (name, records) in counts.iter().take(MOST_NOTED) {
             notes.push(format!(
-                "{records} records of topic {name} were uploaded after the point, and are not \
-                 restored. To get them as another topic, {when}run: highwater remote restore \
+                "{records} records of topic {name} were uploaded after the restore point, and are \
+                 not restored. To get them as another topic, {when}run: highwater remote restore \
                  --topic {name} --point {number} --after-point --as {name}-later"
             ));
         }
         if counts.len() > MOST_NOTED || !is_complete.unwrap_or(false) {
             notes.push(format!(
-                "more records may have been uploaded after the point. To see those of a topic, \
-                 {when}run: highwater remote restore --topic TOPIC --point {number} --after-point \
-                 --as NAME --dry-run"
+                "more records may have been uploaded after the restore point. To see those of a \
+                 topic, {when}run: highwater remote restore --topic TOPIC --point {number} \
+                 --after-point --as NAME --dry-run"
             ));
         }
     }

@@ -173,7 +173,8 @@ impl Restore {
             (Some(_), Some(_)) | (None, None) => "name either a cluster or a topic",
             (Some(_), None) if is_for_topic => "only a topic can get another name or other configs",
             (Some(_), None) if self.after_point => {
-                "the records after a point come back one topic at a time: restore the cluster first"
+                "the records after a restore point are restored one topic at a time: restore the \
+                 cluster first"
             }
             (Some(_), None) if self.cluster == image.cluster_id() => {
                 "that is this cluster. Restore it into a new one, or restore its topics one by one"
@@ -228,6 +229,7 @@ impl Restore {
             replication_factor: (old.replication_factor).min(self.max_replicas.unwrap_or(u32::MAX)),
             with_groups: has_level && *name == old.name && !self.after_point,
             later: chosen.later.clone(),
+            started_ms: has_level.then(now_ms),
             holds_retention: has_level && expires(&configs) && !is_retention_given,
             configs,
             avoid: BTreeSet::new(),

@@ -63,8 +63,8 @@ pub(super) fn choose(
         }
         if let Some(flaw) = root.flaws.first().filter(|_| !is_named) {
             return Err(refused(format!(
-                "{id} is the newest, and is not exact: {flaw}. Name it or an earlier one by its \
-                 number: highwater remote points lists them"
+                "{id} is the newest, and is inconsistent: {flaw}. Select it or an earlier restore \
+                 point by its number: highwater remote points lists them"
             )));
         }
         let only = topic.as_ref().map(|it| it.id);
@@ -80,9 +80,10 @@ pub(super) fn choose(
         });
     }
     Err(match name.filter(|it| highwater_proto::is_topic_name(it)) {
-        Some(topic) if is_named => refused(format!("that point has no topic `{topic}`")),
+        Some(topic) if is_named => refused(format!("that restore point has no topic `{topic}`")),
         Some(topic) => refused(format!(
-            "no point that this cluster keeps has a topic `{topic}`"
+            "no restore point of this cluster has a topic `{topic}`. Check the name. A topic is \
+             backed up only while its `remote.storage.enable` is true"
         )),
         None if name.is_some() => highwater_machines::unknown_topic(name.unwrap_or_default()),
         None => no_point(),
@@ -205,16 +206,18 @@ impl Chosen {
             flaw += &format!(", and {} more objects", lost.len() - 1);
         }
         let advice = match piece {
-            Some(_) => "Use another point",
+            Some(_) => "Use another restore point",
             None if is_named => {
                 self.root.flaws.push(flaw);
                 return Ok(());
             }
-            None => "Use another point, or name this one by its number to restore the rest",
+            None => {
+                "Use another restore point, or select this one by its number to restore the rest"
+            }
         };
         Err(refused(format!(
-            "{} is damaged: {flaw}. {advice}. What the brokers still have is in their next point: \
-             highwater remote backup",
+            "{} is corrupt: {flaw}. {advice}. What the brokers still have is in their next restore \
+             point: highwater remote backup",
             self.root.id
         )))
     }
@@ -235,8 +238,10 @@ impl Chosen {
             .filter(|it| it.number < self.root.id.number)
         {
             if began.elapsed() >= CALL_TIME {
-                let note =
-                    format!("earlier points may have more: highwater remote points --topic {name}");
+                let note = format!(
+                    "earlier restore points may have more: highwater remote points --topic \
+                         {name}"
+                );
                 self.notes.push(note);
                 break;
             }
@@ -247,8 +252,8 @@ impl Chosen {
             let number = id.number;
             if seen.insert(found.id) {
                 self.notes.push(format!(
-                    "point {number} has an earlier topic of this name, with {} records: --point \
-                     {number} restores that one",
+                    "restore point {number} has an earlier topic of this name, with {} records: \
+                     --point {number} restores that one",
                     found.records
                 ));
             } else if found.id == topic.id && found.records > fullest.0 {
@@ -257,8 +262,8 @@ impl Chosen {
         }
         if let (records, Some(number)) = fullest {
             self.notes.push(format!(
-                "point {number} has more records of this topic, {records}, because some were \
-                 trimmed or expired later: --point {number} restores those"
+                "restore point {number} has more records of this topic, {records}, because some \
+                 were trimmed or expired later: --point {number} restores those"
             ));
         }
     }
@@ -290,7 +295,7 @@ pub(super) fn note_on_readers(policy: &Policy, old: &str, new: &str) -> Option<S
     (!names.is_empty()).then(|| {
         format!(
             "ACLs go by name: {} may read `{new}`, but not `{old}`. Choose another name, or add \
-             deny rules first",
+             deny ACLs first",
             names.join(", ")
         )
     })

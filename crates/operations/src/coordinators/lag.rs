@@ -177,7 +177,8 @@ impl Coordinators {
         let image = self.partitions.cluster.image();
         let topic = image.topic(committed.partition.topic)?;
         let held = measured.log_start_offset..measured.high_watermark;
-        let records = lag::records(Some(committed.offset), held);
+        let unread = lag::unread(Some(committed.offset), held);
+        let records = (unread.end - unread.start).saturating_sub(measured.skipped_offsets);
         let seconds = match (records, measured.next_timestamp_ms) {
             (0, _) => Some(0.0),
             (_, then_ms) => then_ms.map(seconds_since),

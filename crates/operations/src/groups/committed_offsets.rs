@@ -20,6 +20,8 @@ pub struct FetchedOffsets {
     /// Partitions whose offsets an unfinished transaction may replace. A consumer that starts there
     /// might process records twice.
     pub unstable: BTreeSet<TopicIdPartition>,
+    /// Changes whenever the group's coordinator may have lost commits; 0 if it never has.
+    pub loss_epoch: u64,
 }
 
 impl Groups {
@@ -49,6 +51,7 @@ impl Groups {
         let wanted: Option<Vec<_>> = identified
             .as_ref()
             .map(|identified| identified.iter().flatten().copied().collect());
+        let mut loss_epoch = 0;
         let (found, mut unstable) = match place {
             Some(place) => {
                 // The read must include every commit acknowledged before this call.
@@ -64,6 +67,7 @@ impl Groups {
                 let coordinator::Response::Offsets(found) = response else {
                     return Err(unexpected());
                 };
+                loss_epoch = coordinators.loss_epoch(&place);
                 (found, unstable)
             }
             None if member.is_some() => {
@@ -81,13 +85,21 @@ impl Groups {
             };
             unstable.retain(may_see);
             let offsets = found.filter(|one| may_see(&one.0)).map(Ok).collect();
-            return Ok(FetchedOffsets { offsets, unstable });
+            return Ok(FetchedOffsets {
+                offsets,
+                unstable,
+                loss_epoch,
+            });
         };
         let answer = |partition: Result<TopicIdPartition, ApiError>| {
             let partition = partition?;
             Ok((partition, found.next().and_then(|(_, offset)| offset)))
         };
         let offsets = identified.into_iter().map(answer).collect();
-        Ok(FetchedOffsets { offsets, unstable })
+        Ok(FetchedOffsets {
+            offsets,
+            unstable,
+            loss_epoch,
+        })
     }
 }

@@ -113,8 +113,8 @@ impl Groups {
         let mut state = tokio::time::timeout_at(by, asking)
             .await
             .unwrap_or_else(|_| {
-                let message = "the partition's leader has not answered in time: try again, and see \
-                           `highwater cluster health` if it lasts";
+                let message = "the partition's leader has not responded in time: try again, and \
+                           see `highwater cluster health` if it lasts";
                 Err(ApiError::new(Reason::RequestTimedOut, message))
             });
         if matches!(state, Ok(None))
@@ -283,11 +283,11 @@ impl Groups {
     }
 }
 
-/// A reset that goes on may meet a log in which its offset is another record's, or be given up.
+/// A reset that goes on is given up if its coordinator is recovered.
 fn advise_seek(mut error: ApiError) -> ApiError {
     if error.reason == Reason::RequestTimedOut {
-        error.message += ". If you recover the partition or the group's coordinator, seek again \
-                          afterwards: a recovery reuses the offsets of lost records";
+        error.message += ". If you recover the group's coordinator, seek again afterwards: the \
+                          recovery gives up this change";
     }
     error
 }

@@ -31,6 +31,8 @@ pub struct RemainingReplica {
     pub is_damaged: bool,
     /// Whether it is the only replica, but waits for the votes of others.
     pub has_stale_voters: bool,
+    /// Whether its only failure is that a repair has taken it out of its group.
+    pub is_repaired: bool,
 }
 
 impl Recovery {
@@ -47,6 +49,7 @@ impl Recovery {
         Some(RemainingReplica {
             id: status.replica.0,
             has_stale_voters,
+            is_repaired: here.is_out_of_group(),
             voters: voters.collect(),
             is_voter: status.members.votes(status.replica),
             last_term: status.last_term.0,

@@ -7,10 +7,11 @@ use bytes::Bytes;
 use highwater_cluster::{SchemaLog, api_error, no_schema_leader, unexpected};
 use highwater_config::SchemasConfig;
 use highwater_consensus::Clock;
+use highwater_controller::SCHEMAS_TOPIC_ID;
 use highwater_proto::batch::{BatchBuilder, Compression, NewRecord, Records};
 use highwater_proto::internal::v1::ReadSchemaLogResponse;
 use highwater_proto::task::spawn_blocking;
-use highwater_proto::{ApiError, Reason};
+use highwater_proto::{ApiError, PartitionIndex, Reason};
 use highwater_registry::{Decider, Decision, Error, Follower, Limits, Models, Record, Registry};
 use highwater_storage::mutex::lock;
 use tokio::sync::{self, Semaphore};
@@ -82,7 +83,7 @@ impl SchemaStore {
     pub(super) async fn newest(self: &Arc<Self>, by: Instant) -> Result<Snapshot, ApiError> {
         let caught_up = timeout_at(by, self.catch_up(by)).await;
         lock(&self.snapshot).tried_at = Some(Instant::now());
-        caught_up.map_err(|_| no_schema_leader("no answer in time"))??;
+        caught_up.map_err(|_| no_schema_leader("no response in time"))??;
         Ok(self.known())
     }
 
@@ -176,8 +177,14 @@ impl SchemaStore {
     ) -> Result<T, ApiError> {
         let mut turn = None;
         loop {
-            let Snapshot { registry, end, .. } = self.newest(by).await?;
+            let Snapshot {
+                mut registry, end, ..
+            } = self.newest(by).await?;
             allow(&registry)?;
+            let may_replace_lost_log = self.may_replace_lost_log(end);
+            if may_replace_lost_log {
+                Arc::make_mut(&mut registry).note_lost_ids();
+            }
             let Decision { records, answer } = self.work(registry, by, decide.clone()).await?;
             if records.is_empty() {
                 return Ok(answer);
@@ -192,6 +199,10 @@ impl SchemaStore {
                         .map_err(|_| busy())?,
                 );
                 self.log.create().await?;
+                // The cluster may have been restored since the decision.
+                if may_replace_lost_log != self.may_replace_lost_log(end) {
+                    continue;
+                }
             }
             announce(Some(&answer));
             match self.log.append(end, batch).await {
@@ -205,6 +216,15 @@ impl SchemaStore {
             }
             sleep(CONFLICT_PAUSE.mul_f32(rand::random())).await;
         }
+    }
+
+    /// Whether a log that ends at `end` is empty and may stand for a lost one: it was recovered
+    /// without any replica, or the cluster may have gone back to a time before its first schema.
+    fn may_replace_lost_log(&self, end: u64) -> bool {
+        let image = self.image();
+        let partition = image.partition(SCHEMAS_TOPIC_ID, PartitionIndex(0));
+        let was_recovered = partition.is_some_and(|partition| partition.last_loss.is_some());
+        end == 0 && (was_recovered || image.has_skipped_ids())
     }
 
     fn batch(&self, records: &[Record]) -> Result<Bytes, ApiError> {

@@ -272,7 +272,7 @@ impl PartCheck {
         let subject = self.subjects.name();
         let problem = match problem {
             Problem::Unframed => format!(
-                "names no schema: write it with a serializer of the schema registry, or with a \
+                "has no schema id: write it with a serializer of the schema registry, or with a \
                  schema of the subject {subject}"
             ),
             Problem::UnknownSchema(id) => format!(

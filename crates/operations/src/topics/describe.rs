@@ -1,6 +1,6 @@
 //! Describes a topic and its replicas on this broker.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use highwater_cluster::api_error;
@@ -18,8 +18,10 @@ use highwater_proto::description::{
     CompactionStatus, ConfigDetails, PartitionDescription, RemoteDescription, ReplicaDescription,
     ReplicaState, TopicDescription,
 };
-use highwater_proto::task::spawn_blocking;
-use highwater_proto::{ApiError, Offset, PartitionIndex, Reason, boxed};
+use highwater_proto::loss::Losses;
+use highwater_proto::task::{join_all, spawn_blocking};
+use highwater_proto::v1::ConfigDetail;
+use highwater_proto::{ApiError, CollectTree as _, Offset, PartitionIndex, Reason, boxed};
 use highwater_storage::LogId;
 use highwater_topic::config_keys;
 use tokio::time::Instant;
@@ -27,9 +29,11 @@ use tokio::time::Instant;
 use super::Topics;
 use crate::findings::{describe_finding, too_many_producers};
 use crate::metadata::{Sources, broker_numbers, replica_brokers, with_sources};
-use crate::named;
 use crate::queues::retention_finding;
+use crate::{named, within};
 
+/// Bounds the memory of a response, in which the documented configs of a topic take several KiB.
+const MAX_TOPICS: usize = 1000;
 /// Memory of a question to a partition, for the mailbox.
 const QUESTION_BYTES: usize = 64;
 
@@ -127,6 +131,47 @@ impl Topics {
         let image = self.partitions.cluster.image();
         let topic = image.any_topic_named(name);
         let topic = Arc::clone(topic.ok_or_else(|| unknown_topic(name))?);
+        Ok(self
+            .describe_found(caller, topic, ConfigDetail::Documented)
+            .await)
+    }
+
+    /// Describes those of the named topics that exist and that the caller may describe, by name.
+    ///
+    /// # Errors
+    /// `LIMIT_EXCEEDED` for too many names; those of the controller if it is asked.
+    #[boxed]
+    pub async fn describe_many(
+        &self,
+        caller: &Caller,
+        names: &[String],
+        as_known_here: bool,
+        configs: ConfigDetail,
+    ) -> Result<Vec<TopicDescription>, ApiError> {
+        within(names.len(), "topics", "DescribeTopics", MAX_TOPICS)?;
+        if !as_known_here {
+            self.controller.newest_image(caller.deadline()).await?;
+        }
+        let image = self.partitions.cluster.image();
+        let names: BTreeSet<&String> = names.iter().collect_tree();
+        let mut descriptions = Vec::new();
+        for name in names {
+            if caller.can(Permission::Describe, Resource::Topic(name))
+                && let Some(topic) = image.any_topic_named(name)
+            {
+                descriptions.push(self.describe_found(caller, Arc::clone(topic), configs));
+            }
+        }
+        Ok(join_all(descriptions).await)
+    }
+
+    #[boxed]
+    async fn describe_found(
+        &self,
+        caller: &Caller,
+        topic: Arc<Topic>,
+        configs: ConfigDetail,
+    ) -> TopicDescription {
         self.open_sole_replicas(&topic).await;
         let limits = self.partitions.hosted.producer_budget().limits();
         let mut partitions: Vec<_> = with_sources(&self.partitions, |sources| {
@@ -154,10 +199,12 @@ impl Topics {
             config_details: BTreeMap::new(),
             partitions,
         };
-        if caller.can(Permission::DescribeConfigs, Resource::Topic(name)) {
-            add_configs(&mut described, &topic);
+        if configs != ConfigDetail::Omitted
+            && caller.can(Permission::DescribeConfigs, Resource::Topic(&topic.name))
+        {
+            add_configs(&mut described, &topic, configs);
         }
-        Ok(described)
+        described
     }
 
     async fn find_ends_of_records(&self, topic: &Topic, partitions: &mut [PartitionDescription]) {
@@ -178,7 +225,8 @@ impl Topics {
         }
     }
 
-    /// A sole replica that nobody has used since a crash shows its last records only once it leads.
+    /// A sole replica that nobody has used since a crash or a repair shows its last records and its
+    /// loss only once it leads.
     async fn open_sole_replicas(&self, topic: &Topic) {
         let hosted = self.partitions.hosted.load();
         let behind: Vec<_> = (topic.numbered())
@@ -195,11 +243,16 @@ impl Topics {
     }
 }
 
-fn add_configs(described: &mut TopicDescription, topic: &Topic) {
+fn add_configs(described: &mut TopicDescription, topic: &Topic, detail: ConfigDetail) {
     for setting in config_keys::describe(&topic.overrides) {
+        let documentation = if detail == ConfigDetail::Values {
+            ""
+        } else {
+            setting.documentation
+        };
         let details = ConfigDetails {
             is_override: setting.is_override,
-            documentation: setting.documentation.to_owned(),
+            documentation: documentation.to_owned(),
         };
         let name = setting.name.to_owned();
         described.config_details.insert(name.clone(), details);
@@ -208,9 +261,10 @@ fn add_configs(described: &mut TopicDescription, topic: &Topic) {
 }
 
 fn awaits_first_use(here: &HostedPartition) -> bool {
+    let has_hidden_records = here.log.local_end() > Some(here.shared.high_watermark());
     here.is_sole_replica
         && here.shared.role().is_opening()
-        && here.log.local_end() > Some(here.shared.high_watermark())
+        && (has_hidden_records || here.reader.lost_tail().is_some())
 }
 
 /// The producers in the applied state of a replica, which need not lead.
@@ -242,6 +296,7 @@ fn describe(
         trailing_gap_start: None,
         log_bytes: here.map_or(0, |here| here.log.size().bytes),
         remote: here.and_then(remote),
+        losses: here.map_or_else(Losses::default, |here| Losses::clone(&here.shared.losses())),
         error: (has_failed.then(quarantined)).or_else(|| leader.is_none().then(leaderless)),
         replica: None,
     }
@@ -335,6 +390,6 @@ fn leaderless() -> ApiError {
 fn quarantined() -> ApiError {
     ApiError::new(
         Reason::StorageError,
-        "the partition's log failed or is damaged: it takes no records; see the broker's health",
+        "the partition's log failed or is corrupt: it takes no records; see the broker's health",
     )
 }

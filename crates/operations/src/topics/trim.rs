@@ -110,7 +110,7 @@ impl Topics {
     ) -> Change {
         let (name, image) = (&partition.topic.name, self.partitions.cluster.image());
         let topic = image.topic(partition.topic.id);
-        if topic.is_some_and(|topic| topic.config.owner.is_some()) {
+        if topic.is_some_and(|topic| topic.config.belongs_to_app()) {
             return caller
                 .change("records_deleted", |event| event.with("topic", name))
                 .routine();

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use highwater_consensus::machine::Timestamp;
+use highwater_proto::loss::Losses;
 use highwater_storage::{Cleaned, LogReader, Offset, RaftIndex, SegmentInfo};
 use highwater_topic::TopicConfig;
 
@@ -38,6 +39,7 @@ pub struct Survey {
     expired_below: Offset,
     rewritable_below: RaftIndex,
     aborted: Arc<AbortedIndex>,
+    losses: Arc<Losses>,
     max_aborted: usize,
     needs_remote: bool,
 }
@@ -92,6 +94,7 @@ impl Survey {
             expired_below: shared.delete_horizon().expired_below(),
             rewritable_below: RaftIndex(u64::MAX),
             aborted: Arc::clone(&shared.transactions().aborted),
+            losses: shared.losses(),
             max_aborted: Limits::default().max_aborted,
             needs_remote: shared.needs_remote(),
         }
@@ -305,15 +308,18 @@ impl Survey {
         dirty as f64 / all.max(1) as f64
     }
 
-    /// Takes the offsets of a segment to be of equal size.
+    /// Takes the offsets of a segment to be of equal size, except for skipped ones.
     fn bytes_in(&self, offsets: Range<Offset>) -> u64 {
         let share = |DatedSegment { info, .. }: &DatedSegment| {
             let (from, to) = (
                 info.base_offset.max(offsets.start),
                 info.next_offset.min(offsets.end),
             );
-            let weighted = u128::from(info.bytes) * u128::from(to.0.checked_sub(from.0)?);
-            let count = info.next_offset.0 - info.base_offset.0;
+            let weighted =
+                u128::from(info.bytes) * u128::from(self.losses.records_in(from.0..to.0));
+            let count = self
+                .losses
+                .records_in(info.base_offset.0..info.next_offset.0);
             u64::try_from(weighted.checked_div(count.into())?).ok()
         };
         self.segments.iter().filter_map(share).sum()

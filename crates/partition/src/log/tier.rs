@@ -60,7 +60,7 @@ pub enum TierError {
     #[error("the records are in object storage, which this broker cannot read at the moment")]
     Unavailable,
     /// The object with these offsets is absent or corrupt.
-    #[error("offsets {} to {} are missing or damaged in object storage", .0.start, .0.end.0 - 1)]
+    #[error("offsets {} to {} are missing or corrupt in object storage", .0.start, .0.end.0 - 1)]
     Lost(Range<Offset>),
 }
 

@@ -1,5 +1,7 @@
 //! A partition's commands and responses.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use highwater_consensus::machine::Timestamp;
 use highwater_proto::batch::BatchHeader;
@@ -52,6 +54,10 @@ pub enum Command {
     AbortOrphan(OpenTransaction),
     /// Commit a transaction whose marker was lost, if it is still open.
     CommitOrphan(OpenTransaction, Marker),
+    /// Continue after these offsets, if the log ends at the first of them.
+    Skip(Range<Offset>),
+    /// Skip one offset, so that the loss epoch changes: a repair has given up earlier records.
+    NoteLoss,
     /// Drop records.
     Trim {
         /// Up to where.
@@ -138,6 +144,8 @@ pub enum Response {
     OrphanAborted,
     /// The same, and it is committed.
     OrphanCommitted,
+    /// The offsets are skipped.
+    Skipped,
     /// Records below `log_start` are gone.
     Trimmed {
         /// First offset held.

@@ -1,5 +1,6 @@
 mod eviction;
 mod order;
+mod skip;
 mod transactions;
 
 use std::collections::HashMap;
@@ -833,6 +834,7 @@ fn assert_stored_once_and_in_order(log: &[CommittedEntry]) {
         assert_eq!(entry.base_offset, offset, "offsets are dense");
         offset = offset.plus(entry.kind.offset_count());
         match entry.kind {
+            EntryKind::Lost { .. } => {}
             EntryKind::Events => {
                 // An evicted producer goes on where it was.
                 let events = decode_events(&entry.data).unwrap();

@@ -74,13 +74,14 @@ impl Queues {
         }
     }
 
-    /// Where `queue` stands, as far as the state says. `is_dead_letter_failing` is the leader's
-    /// word, and `max_entries` that of its last [`Moment`](super::Moment).
+    /// Where `queue` stands, with so many `unread` records after those that it has looked at.
+    /// `is_dead_letter_failing` is the leader's word, and `max_entries` that of its last
+    /// [`Moment`](super::Moment).
     pub fn describe(
         &self,
         queue: &Queue,
         config: &ShareConfig,
-        (end, now_ms): (Offset, Option<i64>),
+        (unread, now_ms): (u64, Option<i64>),
         is_dead_letter_failing: bool,
         max_entries: u64,
     ) -> QueueState {
@@ -92,7 +93,7 @@ impl Queues {
         let due_blocks = (queue.deferred.due_times()).take_while(|it| Some(*it) <= now_ms);
         let due = due + due_blocks.count() as u64;
         let waiting = counts.waiting + queue.deferred.records() - due;
-        let (ready, unread) = (counts.ready + due, count(&(queue.next..end)));
+        let ready = counts.ready + due;
         let is_full =
             queue.weight() >= self.capacity_of(queue) || queue.entries(config) >= max_entries;
         let lacks_room = counts.dead > 0

@@ -3,13 +3,14 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use highwater_proto::loss::Losses;
 use highwater_proto::{ProducerId, Sequence, TopicIdPartition};
 use highwater_storage::Offset;
 use highwater_topic::ShareConfig;
 
 use super::dead_letters::{Cause, DeadLetters};
 use super::deferred::{Block, Deferred};
-use super::run::{Key, RecordState, Run, Status, count};
+use super::run::{Key, RecordState, Run, Status};
 use super::unfinished::Unfinished;
 
 /// About what a run takes in a snapshot.
@@ -180,7 +181,7 @@ impl Queue {
         self.version
     }
 
-    /// Whether its group was founded over gRPC.
+    /// Whether its group was created over gRPC.
     pub fn is_native(&self) -> bool {
         self.is_native
     }
@@ -270,12 +271,12 @@ impl Queue {
         });
     }
 
-    pub(super) fn trim(&mut self, log_start: Offset) {
+    pub(super) fn trim(&mut self, log_start: Offset, losses: &Losses) {
         let before = self.needed_records();
         self.unfinished.set(Offset(0)..log_start, None);
         self.deferred.keep_only(log_start..self.next);
         self.dead_letters.set(Offset(0)..log_start, None);
-        let lost = before - self.needed_records() + count(&(self.next..log_start));
+        let lost = before - self.needed_records() + losses.records_in(self.next.0..log_start.0);
         self.totals.lost = self.totals.lost.saturating_add(lost);
         self.next = self.next.max(log_start);
     }

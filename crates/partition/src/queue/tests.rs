@@ -476,7 +476,7 @@ fn a_restored_queue_is_as_it_was_before_the_partitions_were_captured() {
     let term = highwater_storage::Term(1);
     let mut point = crate::PointState::of(bench.machine.state(), term, Offset(0));
     point.set_queues(&earlier);
-    let snapshot = point.restored(&[]).unwrap().snapshot;
+    let snapshot = point.restored(&[], None).unwrap().snapshot;
     bench.machine = crate::PartitionMachine::new(&snapshot, crate::Limits::default()).unwrap();
     assert_eq!(bench.take(nat(), 9), "1-2x2 3-4x1");
 }

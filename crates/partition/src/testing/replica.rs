@@ -369,6 +369,7 @@ impl Replica {
                     (FrameKind::Batch, facts.offset_count, facts.max_timestamp_ms)
                 }
                 EntryKind::Events => (FrameKind::Events, 0, 0),
+                EntryKind::Lost { offset_count } => (FrameKind::Lost, offset_count, -1),
             };
             let index = self.log.last_index().next();
             let frame = NewFrame {

@@ -3,10 +3,10 @@ use crate::{Format, Schema};
 /// Encodes a row and decodes it again. Cells are separated by `|`.
 fn stored(schema: &Schema, header: &str, row: &str) -> String {
     let names: Vec<String> = header.split('|').map(str::to_owned).collect();
-    let cell = |text: &str| match text {
+    let cell = |text| match text {
         "" => None,
-        "\"\"" => Some(String::new()),
-        _ => Some(text.to_owned()),
+        "\"\"" => Some(""),
+        _ => Some(text),
     };
     let cells: Vec<_> = row.split('|').map(cell).collect();
     let message = schema.message_indexes(None).unwrap();

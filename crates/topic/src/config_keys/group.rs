@@ -23,17 +23,19 @@ const ISOLATION_LEVEL: &str = "share.isolation.level";
 const ORDERS: [&str; 2] = ["none", "key"];
 const ISOLATIONS: [&str; 2] = ["read_uncommitted", "read_committed"];
 
-const AT_ONCE: &str = "Stored only: assignments are computed at once.";
-const CONSUMER: &str = "Stored only: the brokers' keys in `groups` decide.";
-const STREAMS: &str = "Stored only: there are no groups of Kafka's streams protocol.";
+const AT_ONCE: &str = "Has no effect, because the broker computes assignments immediately.";
+const CONSUMER: &str = "Has no effect. The broker settings in the section `groups` apply instead.";
+const STREAMS: &str = "Has no effect, because the broker does not support Kafka's streams group \
+                       protocol.";
 
 /// The configs of share groups, by name.
 static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "errors.deadletterqueue.copy.record.enable",
         broker_name: None,
-        documentation: "Whether a dead letter has the record's key, value and headers, or only \
-                        headers that say where the record is.",
+        documentation: "With `true`, a dead letter has the key, value and headers of the original \
+                        record. With `false`, it has only the headers that describe the record's \
+                        origin.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.copies_dead_records),
@@ -43,9 +45,9 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: DEAD_LETTER_TOPIC,
         broker_name: None,
-        documentation: "The topic that gets the records which are rejected or reach the delivery \
-                        limit. It must set `errors.deadletterqueue.group.enable`. Empty: the \
-                        queue keeps them in their own topic.",
+        documentation: "The topic for records that are rejected or reach the delivery limit. That \
+                        topic must set `errors.deadletterqueue.group.enable`. If this is empty, \
+                        dead letters stay in their original topic.",
         kind: Kind::TopicName,
         effect: Effect::Honoured {
             get: |config| Value::text(config.dead_letter_topic.as_deref().unwrap_or_default()),
@@ -56,7 +58,8 @@ static SHARE: &[Key<ShareConfig>] = &[
         name: "queue.dead.letters.keep",
         broker_name: None,
         documentation: "Whether a group without a dead-letter topic keeps the records that are \
-                        rejected or reach the delivery limit. With `false` they are skipped.",
+                        rejected or reach the delivery limit. With `false`, the group skips those \
+                        records.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.keeps_dead_letters),
@@ -66,8 +69,9 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "queue.delay.header",
         broker_name: None,
-        documentation: "A header that says when its record is due: milliseconds or seconds since \
-                        the Unix epoch, or a time in ISO 8601. Empty: none.",
+        documentation: "The name of a header that holds the record's due time, in ISO 8601 or as \
+                        seconds or milliseconds since the Unix epoch. If this is empty, no header \
+                        delays records.",
         kind: Kind::HeaderName,
         effect: Effect::Honoured {
             get: |config| Value::text(config.delay_header.as_deref().unwrap_or_default()),
@@ -77,8 +81,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "queue.delay.ms",
         broker_name: None,
-        documentation: "A record is not delivered until its timestamp is this many milliseconds \
-                        old.",
+        documentation: "A record is not delivered until this many milliseconds after its \
+                        timestamp.",
         kind: Kind::Long(0),
         effect: Effect::Honoured {
             get: |config| Value::of(config.delay_ms),
@@ -88,8 +92,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "queue.order",
         broker_name: None,
-        documentation: "With `key`, a record is not delivered while an earlier one with the same \
-                        key is unfinished.",
+        documentation: "With `key`, a record is not delivered while an earlier record with the \
+                        same key is unfinished.",
         kind: Kind::OneOf(&ORDERS),
         effect: Effect::Honoured {
             get: |config| Value::text(ORDERS[usize::from(config.orders_by_key)]),
@@ -99,8 +103,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "queue.retry.backoff.max.ms",
         broker_name: None,
-        documentation: "The pause between two deliveries of a record stops doubling at this many \
-                        milliseconds.",
+        documentation: "The back-off between two deliveries of a record stops doubling at this \
+                        many milliseconds.",
         kind: Kind::Long(0),
         effect: Effect::Honoured {
             get: |config| Value::of(config.max_backoff_ms),
@@ -110,9 +114,9 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: BACKOFF,
         broker_name: None,
-        documentation: "The pause in milliseconds after a record's first delivery has failed. It \
-                        doubles with each further one. The default is 1000 for a group that was \
-                        created over gRPC, and otherwise 0.",
+        documentation: "The back-off in milliseconds after a record's first failed delivery. It \
+                        doubles with each further failure. The default is 1000 for a group that \
+                        was created over gRPC, and otherwise 0.",
         kind: Kind::Long(0),
         effect: Effect::Honoured {
             get: |config| Value::of(config.backoff_ms.unwrap_or(0)),
@@ -122,9 +126,9 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: OFFSET_RESET,
         broker_name: None,
-        documentation: "Where a new queue begins: `earliest`, `latest` or `by_duration:PT1H`. The \
-                        default is `earliest` for a group that was founded over gRPC, and \
-                        otherwise `latest`.",
+        documentation: "Where the group starts to read a partition: `earliest`, `latest`, or an \
+                        age such as `by_duration:PT1H`. The default is `earliest` for a group that \
+                        was created over gRPC, and otherwise `latest`.",
         kind: Kind::OffsetReset,
         effect: Effect::Honoured {
             get: |config| Value::Text(config.start(false).to_string()),
@@ -134,7 +138,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "share.delivery.count.limit",
         broker_name: Some("group.share.delivery.count.limit"),
-        documentation: "How often a record is delivered before it is given up.",
+        documentation: "The maximum number of times that a record is delivered. If the last \
+                        delivery fails, the record becomes a dead letter.",
         kind: Kind::Int(1, 1_000),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.delivery_limit)),
@@ -144,8 +149,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "share.heartbeat.interval.ms",
         broker_name: Some("group.share.heartbeat.interval.ms"),
-        documentation: "Milliseconds between the heartbeats of a member; at most a third of its \
-                        session timeout.",
+        documentation: "The interval between a member's heartbeats in milliseconds. The broker \
+                        limits it to a third of the session timeout.",
         kind: Kind::Int(10, 3_600_000),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.heartbeat_interval_ms)),
@@ -155,8 +160,9 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: ISOLATION_LEVEL,
         broker_name: None,
-        documentation: "With `read_committed`, the records of open and aborted transactions are \
-                        left out. That is the default for a group that was founded over gRPC.",
+        documentation: "With `read_committed`, records of open and aborted transactions are not \
+                        delivered. The default is `read_committed` for a group that was created \
+                        over gRPC, and otherwise `read_uncommitted`.",
         kind: Kind::OneOf(&ISOLATIONS),
         effect: Effect::Honoured {
             get: |config| Value::text(ISOLATIONS[usize::from(config.reads_committed(false))]),
@@ -166,7 +172,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "share.partition.max.record.locks",
         broker_name: Some("group.share.partition.max.record.locks"),
-        documentation: "How many records of one partition the members may hold at a time.",
+        documentation: "The maximum number of records of one partition that the group's members \
+                        can have locked at the same time.",
         kind: Kind::Int(1, 100_000),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.max_locks)),
@@ -176,8 +183,8 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "share.record.lock.duration.ms",
         broker_name: Some("group.share.record.lock.duration.ms"),
-        documentation: "How many milliseconds a member may hold a record before it is delivered \
-                        again.",
+        documentation: "How many milliseconds a member has to acknowledge a record. After that, \
+                        the lock expires and the record is delivered again.",
         kind: Kind::Int(1_000, 43_200_000),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.lock_ms)),
@@ -187,7 +194,7 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: "share.renew.acknowledge.enable",
         broker_name: None,
-        documentation: "Whether a member may renew the lock of a record.",
+        documentation: "Whether a member may renew its lock on a record.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.allows_renewal),
@@ -197,8 +204,9 @@ static SHARE: &[Key<ShareConfig>] = &[
     Key {
         name: SESSION_TIMEOUT,
         broker_name: Some("group.share.session.timeout.ms"),
-        documentation: "How many milliseconds a member may be silent before it is removed; from \
-                        `groups.min_session_timeout_ms` to `groups.max_session_timeout_ms`.",
+        documentation: "A member is removed after this many milliseconds without a heartbeat. The \
+                        value must be between the broker settings `groups.min_session_timeout_ms` \
+                        and `groups.max_session_timeout_ms`.",
         kind: Kind::Int(10, 86_400_000),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.session_timeout_ms)),
@@ -210,7 +218,7 @@ static SHARE: &[Key<ShareConfig>] = &[
 static AUTHOR: Key<ShareConfig> = Key {
     name: DEAD_LETTER_AUTHOR,
     broker_name: None,
-    documentation: "The login with whose permissions dead letters are copied.",
+    documentation: "The user whose permissions the brokers use to copy dead letters.",
     kind: Kind::Text,
     effect: Effect::Honoured {
         get: |config| Value::text(config.dead_letter_author.as_deref().unwrap_or_default()),

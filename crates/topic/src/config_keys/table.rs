@@ -8,19 +8,26 @@ use super::{Effect, Key};
 use crate::config::PAGE_BYTES;
 use crate::{CleanupPolicy, MAX_BATCH_BYTES, SubjectStrategy, TimestampType, Validation};
 
-const ELECTION: &str = "Stored only: a leader always has every acknowledged record.";
-const FILES: &str = "Stored only: the broker manages segment files and indexes by itself.";
-const FLUSH: &str = "If it is set, every batch is synced, also with `write.caching`.";
-const THROTTLE: &str = "Stored only: replication is not throttled by topic.";
-const UPLOADS: &str = "Stored only: uploads are also the backup, so a topic cannot delay them.";
+const ELECTION: &str = "Has no effect, because only a replica that has every acknowledged record \
+                        can be elected leader.";
+const FILES: &str = "Has no effect, because the broker manages segment files and indexes \
+                     automatically.";
+const FLUSH: &str = "With any value other than the default, every batch is synced to disk before \
+                     it is acknowledged, even with `write.caching=true`.";
+const THROTTLE: &str = "Has no effect, because replication is not throttled per topic. The broker \
+                        settings `cluster.moves_at_once` and `cluster.seeding_bytes_per_second` \
+                        limit reassignments.";
+const UPLOADS: &str = "Has no effect. Uploads to object storage also serve as the backup, so a \
+                       topic cannot delay them.";
 
 /// A config that Kafka does not have. Descriptions list it only if it is set.
 pub static OWNER: Key = Key {
     name: "owner",
     broker_name: None,
-    documentation: "The consumer group of the app that manages the topic. Only transactions of \
-                    its members write to it, and it cannot be altered, extended, trimmed or \
-                    deleted, unless a request overrides the owner.",
+    documentation: "The consumer group of the application that manages the topic. Only \
+                    transactions of that group's members can write to the topic. Altering, \
+                    trimming or deleting the topic, or adding partitions, fails unless the request \
+                    overrides the owner.",
     kind: Kind::GroupId,
     effect: Effect::Honoured {
         get: |config| Value::text(config.owner.as_deref().unwrap_or_default()),
@@ -33,8 +40,9 @@ pub static VALIDATION: [Key; 2] = [
     Key {
         name: "schema.validation.key",
         broker_name: None,
-        documentation: "With `id`, a key must name a schema of the subject `TOPIC-key`. With \
-                        `full`, it must also fit that schema. Null passes.",
+        documentation: "With `id`, each key must have the schema id of a version of its subject \
+                        (by default `TOPIC-key`). With `full`, the key must also conform to that \
+                        schema. Null keys are always accepted.",
         kind: Kind::OneOf(&VALIDATIONS),
         effect: Effect::Honoured {
             get: |config| Value::text(VALIDATIONS[config.key_validation as usize]),
@@ -44,8 +52,9 @@ pub static VALIDATION: [Key; 2] = [
     Key {
         name: "schema.validation.value",
         broker_name: None,
-        documentation: "With `id`, a value must name a schema of the subject `TOPIC-value`. With \
-                        `full`, it must also fit that schema. Null passes.",
+        documentation: "With `id`, each value must have the schema id of a version of its subject \
+                        (by default `TOPIC-value`). With `full`, the value must also conform to \
+                        that schema. Null values are always accepted.",
         kind: Kind::OneOf(&VALIDATIONS),
         effect: Effect::Honoured {
             get: |config| Value::text(VALIDATIONS[config.value_validation as usize]),
@@ -59,8 +68,8 @@ pub static SUBJECT_STRATEGIES: [Key; 2] = [
     Key {
         name: "confluent.key.subject.name.strategy",
         broker_name: None,
-        documentation: "The class by which serializers name the subjects of keys, for \
-                        `schema.validation.key`.",
+        documentation: "The subject name strategy that producers use for keys. It determines the \
+                        subject that `schema.validation.key` checks.",
         kind: Kind::OneOf(&STRATEGY_CLASSES),
         effect: Effect::Honoured {
             get: |config| Value::text(STRATEGY_CLASSES[config.key_subjects as usize]),
@@ -70,8 +79,8 @@ pub static SUBJECT_STRATEGIES: [Key; 2] = [
     Key {
         name: "confluent.value.subject.name.strategy",
         broker_name: None,
-        documentation: "The class by which serializers name the subjects of values, for \
-                        `schema.validation.value`.",
+        documentation: "The subject name strategy that producers use for values. It determines the \
+                        subject that `schema.validation.value` checks.",
         kind: Kind::OneOf(&STRATEGY_CLASSES),
         effect: Effect::Honoured {
             get: |config| Value::text(STRATEGY_CLASSES[config.value_subjects as usize]),
@@ -97,10 +106,9 @@ fn subject_strategy(value: &Value) -> SubjectStrategy {
 pub static QUEUES: [Key; 1] = [Key {
     name: "retention.wait.for.queues",
     broker_name: None,
-    documentation: "Whether `retention.ms` spares the records that a share group has not \
-                        finished, and its dead letters. Unless it is set, a group loses that \
-                        protection after `retention.ms` without a worker. `retention.bytes` and \
-                        trims always remove records.",
+    documentation: "Whether `retention.ms` keeps the unfinished records and dead letters of share \
+                    groups. If this is not set, they are kept until the group has had no worker \
+                    for `retention.ms`. `retention.bytes` and trimming always delete records.",
     kind: Kind::Flag,
     effect: Effect::Honoured {
         get: |config| Value::Flag(config.waits_for_queues.unwrap_or(true)),
@@ -122,8 +130,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "cleanup.policy",
         broker_name: Some("log.cleanup.policy"),
-        documentation: "With `delete`, whole segments are deleted according to `retention.ms` and \
-                        `retention.bytes`. With `compact`, a record is removed when a later one \
+        documentation: "With `delete`, old segments are deleted according to `retention.ms` and \
+                        `retention.bytes`. With `compact`, a record is removed when a later record \
                         has the same key.",
         kind: Kind::ListOf(&["compact", "delete"]),
         effect: Effect::Honoured {
@@ -139,8 +147,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "compression.type",
         broker_name: Some("compression.type"),
-        documentation: "The codec in which batches are stored. With `producer` they are kept as \
-                        they were sent.",
+        documentation: "The compression codec of stored batches. With `producer`, batches are \
+                        stored as the producer sent them.",
         kind: Kind::OneOf(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
         effect: Effect::Honoured {
             get: |config| match config.recompression.codec {
@@ -159,8 +167,9 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "max.message.bytes",
         broker_name: Some("message.max.bytes"),
-        documentation: "Largest batch in bytes, as sent (after compression). No batch may have \
-                        more than 63 MiB, or over gRPC than `requests.max_produce_bytes`.",
+        documentation: "The maximum size of a batch in bytes, as sent by the producer (after \
+                        compression). Batches are also limited to 63 MiB, and over gRPC to \
+                        `requests.max_produce_bytes`.",
         kind: Kind::Int(0, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(config.max_message_bytes),
@@ -172,7 +181,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "message.timestamp.after.max.ms",
         broker_name: Some("log.message.timestamp.after.max.ms"),
-        documentation: "How far in the future, in milliseconds, a producer may date a record.",
+        documentation: "How many milliseconds a record's timestamp may be ahead of the broker's \
+                        clock.",
         kind: Kind::Long(0),
         effect: Effect::Honoured {
             get: |config| Value::of(config.timestamp_after_max_ms),
@@ -182,7 +192,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "message.timestamp.before.max.ms",
         broker_name: Some("log.message.timestamp.before.max.ms"),
-        documentation: "How far in the past, in milliseconds, a producer may date a record.",
+        documentation: "How many milliseconds a record's timestamp may be behind the broker's \
+                        clock.",
         kind: Kind::Long(0),
         effect: Effect::Honoured {
             get: |config| Value::of(config.timestamp_before_max_ms),
@@ -211,8 +222,9 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "min.insync.replicas",
         broker_name: Some("min.insync.replicas"),
-        documentation: "Replicas that must be able to take part in a write. A majority is always \
-                        needed, and never more than the replication factor.",
+        documentation: "The minimum number of replicas that must be available for a write. A write \
+                        always needs a majority of the replicas, and never needs more than the \
+                        replication factor.",
         kind: Kind::Int(1, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(u64::from(config.min_insync_replicas)),
@@ -222,8 +234,9 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "retention.bytes",
         broker_name: Some("log.retention.bytes"),
-        documentation: "The oldest segments of a partition are deleted while the rest holds at \
-                        least this many bytes; -1: never.",
+        documentation: "The size limit of each partition in bytes. The oldest segment is deleted \
+                        if the remaining segments still hold at least this much. -1 means no \
+                        limit.",
         kind: Kind::Long(i64::MIN),
         effect: Effect::Honoured {
             get: |config| Value::of_optional(config.retention_bytes),
@@ -233,8 +246,9 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "retention.ms",
         broker_name: Some("log.retention.ms"),
-        documentation: "Segments whose records were all appended more than this many milliseconds \
-                        ago are deleted; -1: never.",
+        documentation: "How many milliseconds records are kept, counted from when they were \
+                        appended. A segment is deleted when all its records are older than this. \
+                        -1 means no limit.",
         kind: Kind::Long(-1),
         effect: Effect::Honoured {
             get: |config| Value::of_optional(config.retention_ms),
@@ -244,8 +258,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "segment.bytes",
         broker_name: Some("log.segment.bytes"),
-        documentation: "Largest size of a segment in bytes, rounded down to whole 4 KiB pages. \
-                        Retention deletes whole segments.",
+        documentation: "The maximum size of a segment in bytes, rounded down to a multiple of 4 \
+                        KiB. Retention deletes whole segments.",
         kind: Kind::Int(64 << 10, i32::MAX),
         effect: Effect::Honoured {
             get: |config| Value::of(config.segment_bytes),
@@ -255,8 +269,8 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "segment.ms",
         broker_name: Some("log.roll.ms"),
-        documentation: "A segment with records is closed after this many milliseconds, so that \
-                        retention can reach it.",
+        documentation: "A segment that is not empty is closed after this many milliseconds, so \
+                        that retention can delete it.",
         kind: Kind::Long(1),
         effect: Effect::Honoured {
             get: |config| Value::of(config.segment_ms),
@@ -266,8 +280,9 @@ pub static KEYS: &[Key] = &[
     Key {
         name: "write.caching",
         broker_name: None,
-        documentation: "Acknowledge when a majority holds a batch in memory (Kafka's default \
-                        promise) instead of on disk.",
+        documentation: "With `true`, a write is acknowledged when a majority of the replicas has \
+                        it in memory. With `false`, the majority must have it on disk. Kafka \
+                        acknowledges from memory by default.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.write_caching),
@@ -281,8 +296,8 @@ pub(super) static COMPACTION: &[Key] = &[
     Key {
         name: "delete.retention.ms",
         broker_name: Some("log.cleaner.delete.retention.ms"),
-        documentation: "How many milliseconds a tombstone stays after all replicas have \
-                        compacted past it.",
+        documentation: "How many milliseconds a tombstone is kept after all replicas have \
+                        compacted the log past it.",
         kind: Kind::Long(0),
         effect: Effect::Honoured {
             get: |config| Value::of(config.compaction.delete_retention_ms),
@@ -292,8 +307,8 @@ pub(super) static COMPACTION: &[Key] = &[
     Key {
         name: "max.compaction.lag.ms",
         broker_name: Some("log.cleaner.max.compaction.lag.ms"),
-        documentation: "A log with an uncompacted record older than this many milliseconds is \
-                        compacted, whatever its dirty ratio.",
+        documentation: "A log is compacted when it has an uncompacted record that is older than \
+                        this many milliseconds, regardless of `min.cleanable.dirty.ratio`.",
         kind: Kind::Long(1),
         effect: Effect::Honoured {
             get: |config| Value::of(config.compaction.max_lag_ms),
@@ -303,8 +318,8 @@ pub(super) static COMPACTION: &[Key] = &[
     Key {
         name: "min.cleanable.dirty.ratio",
         broker_name: Some("log.cleaner.min.cleanable.ratio"),
-        documentation: "A log is compacted when this fraction of its bytes was written since its \
-                        last compaction.",
+        documentation: "A log is compacted when at least this fraction of its bytes has been \
+                        written since its last compaction.",
         kind: Kind::Ratio,
         effect: Effect::Honoured {
             get: |config| Value::Text(config.compaction.min_dirty_ratio.to_string()),
@@ -328,7 +343,7 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
     Key {
         name: "compression.gzip.level",
         broker_name: Some("compression.gzip.level"),
-        documentation: "The level at which the broker compresses for `compression.type=gzip`.",
+        documentation: "The compression level that the broker uses with `compression.type=gzip`.",
         kind: Kind::GzipLevel,
         effect: Effect::Honoured {
             get: |config| Value::Text(config.recompression.gzip_level.to_string()),
@@ -340,12 +355,12 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         Some("compression.lz4.level"),
         Kind::Int(1, 17),
         "9",
-        "Stored only: the broker's LZ4 has one level.",
+        "Has no effect, because the broker's LZ4 encoder has only one compression level.",
     ),
     Key {
         name: "compression.zstd.level",
         broker_name: Some("compression.zstd.level"),
-        documentation: "The level at which the broker compresses for `compression.type=zstd`.",
+        documentation: "The compression level that the broker uses with `compression.type=zstd`.",
         kind: Kind::Int(-131_072, 22),
         effect: Effect::Honoured {
             get: |config| Value::Text(config.recompression.zstd_level.to_string()),
@@ -355,7 +370,7 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
     Key {
         name: "errors.deadletterqueue.group.enable",
         broker_name: None,
-        documentation: "Whether share groups may write their dead letters to the topic.",
+        documentation: "Whether share groups may use this topic as their dead-letter topic.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.takes_dead_letters),
@@ -415,7 +430,8 @@ pub(super) static KAFKA_ONLY: &[Key] = &[
         Some("max.decompressed.message.bytes"),
         Kind::Int(1, 2_147_483_639),
         "2147483639",
-        "Stored only: the broker's `produce.max_decompressed_bytes` limits whole batches.",
+        "Has no effect. The broker setting `produce.max_decompressed_bytes` limits the \
+         decompressed size of a whole batch instead.",
     ),
     stored_only(
         "preallocate",

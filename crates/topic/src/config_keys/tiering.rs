@@ -11,9 +11,9 @@ pub(super) static TIERING: &[Key] = &[
     Key {
         name: "local.retention.bytes",
         broker_name: Some("log.local.retention.bytes"),
-        documentation: "The oldest segments that are in object storage leave a broker's disk \
-                        while the rest holds at least this many bytes; -1 or -2: only when the \
-                        disk runs short.",
+        documentation: "How many bytes of each partition a broker keeps on its disk. Older \
+                        segments are evicted from the disk once they are in object storage. With \
+                        -1 or -2, segments are evicted only when disk space is low.",
         kind: Kind::Long(-2),
         effect: Effect::Honoured {
             get: |config| Value::Integer(config.tiering.local_bytes),
@@ -23,9 +23,10 @@ pub(super) static TIERING: &[Key] = &[
     Key {
         name: "local.retention.ms",
         broker_name: Some("log.local.retention.ms"),
-        documentation: "Segments that are in object storage leave a broker's disk when their \
-                        records were all appended more than this many milliseconds ago; -1 or \
-                        -2: only when the disk runs short.",
+        documentation: "How many milliseconds a broker keeps records on its disk, counted from \
+                        when they were appended. Older segments are evicted from the disk once \
+                        they are in object storage. With -1 or -2, segments are evicted only when \
+                        disk space is low.",
         kind: Kind::Long(-2),
         effect: Effect::Honoured {
             get: |config| Value::Integer(config.tiering.local_ms),
@@ -35,7 +36,8 @@ pub(super) static TIERING: &[Key] = &[
     Key {
         name: "remote.log.copy.disable",
         broker_name: None,
-        documentation: "Stops uploads and eviction. What is in object storage stays readable.",
+        documentation: "With `true`, no more records are uploaded to object storage or evicted \
+                        from the brokers' disks. Records that are already uploaded stay readable.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.tiering.is_copy_disabled),
@@ -45,8 +47,9 @@ pub(super) static TIERING: &[Key] = &[
     Key {
         name: "remote.log.delete.on.disable",
         broker_name: None,
-        documentation: "With `remote.storage.enable=false`, uploaded records beyond the local \
-                        limits are deleted. Otherwise they stay until they expire.",
+        documentation: "If this is `true` and `remote.storage.enable` is `false`, uploaded records \
+                        beyond the local retention are deleted. Otherwise they are kept until \
+                        retention deletes them.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.tiering.deletes_on_disable),
@@ -56,8 +59,10 @@ pub(super) static TIERING: &[Key] = &[
     Key {
         name: REMOTE_STORAGE_ENABLE,
         broker_name: None,
-        documentation: "Whether records are uploaded to object storage, if the brokers have a \
-                        `remote.url`. Those of compacted topics are not.",
+        documentation: "Whether records are uploaded to object storage, if the brokers set \
+                        `remote.url`. The default is the broker setting \
+                        `remote.enable_by_default`. Compacted topics are backed up, but their \
+                        records are never evicted from the brokers' disks.",
         kind: Kind::Flag,
         effect: Effect::Honoured {
             get: |config| Value::Flag(config.tiering.is_enabled == Some(true)),

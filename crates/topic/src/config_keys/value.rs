@@ -129,10 +129,10 @@ impl fmt::Display for Kind {
             Self::ListOf(words) => write!(f, "a list of any of {}", words.join(", ")),
             Self::GroupId => write!(f, "a group id of at most {MAX_NAME_BYTES} bytes"),
             Self::TopicName => f.write_str("the name of a topic, or empty"),
-            Self::HeaderName => write!(f, "a header's name of at most {MAX_NAME_BYTES} bytes"),
+            Self::HeaderName => write!(f, "a header name of at most {MAX_NAME_BYTES} bytes"),
             Self::Text => write!(f, "text of at most {MAX_VALUE_BYTES} bytes"),
             Self::OffsetReset => f.write_str(
-                "`earliest`, `latest`, or `by_duration:` and a duration of ISO 8601, such as \
+                "`earliest`, `latest`, or `by_duration:` and an ISO 8601 duration, such as \
                  `by_duration:PT1H30M`",
             ),
             Self::Replicas => write!(

@@ -32,7 +32,7 @@ impl Cursor {
                  again without it",
             )),
             None => Err(Error::invalid(
-                "that is not a cursor: send back the one of an earlier answer, unchanged",
+                "that is not a cursor: send back the cursor of an earlier response, unchanged",
             )),
         }
     }

@@ -68,7 +68,7 @@ impl Decoder {
         let why = match timeout(PATIENCE, decoding.apply(record)).await {
             Ok(Ok(decoded)) => return decoded,
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the schema registry does not answer".to_owned(),
+            Err(_) => "the schema registry does not respond".to_owned(),
         };
         self.failure.replace(Some((Instant::now(), why)));
         Decoded::default()

@@ -63,6 +63,14 @@ impl Filter {
         })
     }
 
+    /// Whether every record passes.
+    pub(super) fn is_empty(&self) -> bool {
+        self.key.is_none()
+            && self.header.is_none()
+            && self.contains.is_none()
+            && self.field.is_none()
+    }
+
     /// The reasons why records could not be judged, without those of earlier calls.
     pub(super) fn take_notes(&self) -> Vec<String> {
         let doubts = self.doubts.borrow();

@@ -1,12 +1,15 @@
 //! A page of records.
 
+use std::sync::Arc;
+
 use highwater_client::ConsumedRecord;
 use highwater_commands::offset_spec::OffsetSpec;
 use serde_json::json;
 
 use super::cursor::Cursor;
 use super::filter::Filter;
-use super::scan::{MAX_PARTITIONS, Scan};
+use super::read_ahead::{Leftovers, NextPage};
+use super::scan::{MAX_PARTITIONS, Page, Scan};
 use super::{Selection, place};
 use crate::answer::Document;
 use crate::api::Call;
@@ -21,7 +24,8 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     let limit = parameters.count("limit")?.unwrap_or(DEFAULT_LIMIT);
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(Error::invalid(format!(
-            "`limit` must be 1 to {MAX_LIMIT}; for more, ask again with the `cursor` of the answer"
+            "`limit` must be 1 to {MAX_LIMIT}; for more, ask again with the `cursor` of the \
+             response"
         )));
     }
     let from = place(call, "from")?.unwrap_or(match is_backward {
@@ -42,12 +46,37 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
         limit,
         keep,
     };
-    let mut page = scan.run(call, &mut cursor).await?;
+    // What a search has to say about its records belongs to the page that reads them.
+    let may_read_ahead = !is_backward && filter.is_empty();
+    let is_decoded = parameters.flag("decode")?;
+    let page_at = |cursor: &Cursor| NextPage {
+        login: Arc::clone(&call.visitor.client.login),
+        topic: selection.id,
+        cursor: cursor.to_string(),
+        is_decoded,
+    };
+    let earlier = if may_read_ahead {
+        call.api.read_ahead.take(&page_at(&cursor))
+    } else {
+        Leftovers::default()
+    };
+    let mut page = scan.run(call, &mut cursor, earlier).await?;
+    // Also if all records were read ahead: the user may have lost the permission since.
     if page.scanned_records == 0 {
         selection.check_may_read(call).await?;
     }
     page.notes.extend(filter.take_notes());
     page.notes.extend(filter.unknown_field());
+    // A note may be about a record of a later page, which must then report it too.
+    if may_read_ahead && page.notes.is_empty() && page.offsets_left > 0 {
+        let leftovers = std::mem::take(&mut page.leftovers);
+        let read_ahead = &call.api.read_ahead;
+        read_ahead.keep(page_at(&cursor), leftovers, &call.share.memory);
+    }
+    Ok(document(page, &cursor))
+}
+
+fn document(page: Page, cursor: &Cursor) -> Document {
     let rest = json!({
         "cursor": cursor.to_string(),
         "is_complete": page.is_complete(),
@@ -64,9 +93,9 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
         json.extend_from_slice(line.trim_ascii_end());
     }
     json.extend_from_slice(format!("\n],{}\n", &rest.to_string()[1..]).as_bytes());
-    Ok(Document {
+    Document {
         json,
         notes: page.notes,
         total: None,
-    })
+    }
 }

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use highwater_client::{Client, ConsumedRecord, Reason, StartOffset};
+use highwater_client::{Bounds, Client, ConsumedRecord, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions;
 use highwater_formats::schemas::Decoded;
@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cursor::Cursor;
 use super::decoding::Decoder;
+use super::read_ahead::Leftovers;
 use super::{LOOKUPS_AT_ONCE, Selection};
 use crate::api::Call;
 use crate::error::Error;
@@ -30,6 +31,9 @@ pub(super) const MAX_PARTITIONS: usize = 1024;
 const TIME: Duration = Duration::from_secs(5);
 /// How long a scan waits for its turn, and for the offsets of a partition.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// How long a scan waits for the offsets of all partitions, before it asks for each on its own. A
+/// partition that is down must not hold up the others.
+const PATIENCE_WITH_ALL: Duration = Duration::from_millis(200);
 const MAX_SCANNED_BYTES: u64 = 64 << 20;
 /// Of what is taken, and of what one lane keeps. One record may exceed it.
 const MAX_TAKEN_BYTES: usize = 4 << 20;
@@ -70,6 +74,8 @@ pub(super) struct Page {
     /// Partitions that did not answer.
     pub(super) unavailable: Vec<u32>,
     pub(super) notes: Vec<String>,
+    /// What was read beyond the cursor.
+    pub(super) leftovers: Leftovers,
 }
 
 impl Page {
@@ -79,7 +85,7 @@ impl Page {
 }
 
 /// One partition.
-struct Lane {
+pub(super) struct Lane {
     partition: u32,
     /// How far it has been read. Backward, the offsets below this are left.
     edge: u64,
@@ -89,8 +95,51 @@ struct Lane {
     edge_rank: i64,
     window: u64,
     found: VecDeque<Found>,
+    /// The sum of the bytes in `found`.
+    found_bytes: usize,
+    /// When `found` was read.
+    read_at: Instant,
     has_answered: bool,
     is_silent: bool,
+}
+
+impl Lane {
+    pub(super) fn found_bytes(&self) -> usize {
+        self.found_bytes
+    }
+
+    pub(super) fn age(&self) -> Duration {
+        self.read_at.elapsed()
+    }
+
+    /// The offset that a cursor has for this partition.
+    fn position(&self, is_backward: bool) -> u64 {
+        let next = |found: &Found| found.offset + u64::from(is_backward);
+        self.found.front().map_or(self.edge, next)
+    }
+
+    /// Continues forward with what an earlier page has read, unless the partition has lost some of
+    /// those offsets since.
+    fn resume(&mut self, earlier: Self) {
+        if earlier.position(false) == self.edge && earlier.edge <= self.bound {
+            *self = Self {
+                bound: self.bound,
+                has_answered: false,
+                is_silent: false,
+                ..earlier
+            };
+            if self.found.is_empty() {
+                // Records may have arrived since, and their timestamps may be earlier.
+                self.edge_rank = i64::MIN;
+            }
+        }
+    }
+
+    fn take_first(&mut self) -> Vec<u8> {
+        let kept = self.found.pop_front().map(|it| it.kept).unwrap_or_default();
+        self.found_bytes -= kept.len();
+        kept
+    }
 }
 
 struct Found {
@@ -107,6 +156,8 @@ struct Run<'a> {
     decoder: Decoder,
     turn: Turn,
     deadline: Instant,
+    /// How much one lane may keep beyond the needs of this page.
+    read_ahead_bytes: usize,
     kept_bytes: Cell<usize>,
     open_bytes: Cell<u64>,
     page: RefCell<Page>,
@@ -117,38 +168,51 @@ pub(crate) fn no_turn() -> Error {
 }
 
 impl Scan<'_> {
-    /// Reads on from `cursor`, and moves it.
-    pub(super) async fn run(&self, call: &Call<'_>, cursor: &mut Cursor) -> Result<Page, Error> {
+    /// Reads on from `cursor`, and moves it. `earlier` is empty, or is from the page that returned
+    /// the cursor, if both pages read forward and keep the same of each record.
+    pub(super) async fn run(
+        &self,
+        call: &Call<'_>,
+        cursor: &mut Cursor,
+        mut earlier: Leftovers,
+    ) -> Result<Page, Error> {
         let turn = timeout(PATIENCE, call.share.scans.take()).await;
+        let partitions = &self.selection.partitions;
         let mut run = Run {
             turn: turn.map_err(|_| no_turn())?,
             scan: self,
             client: &call.user.client,
             decoder: Decoder::of(call)?,
             deadline: Instant::now() + TIME,
+            read_ahead_bytes: earlier.allowance(&call.share.memory) / partitions.len().max(1),
             kept_bytes: Cell::new(0),
             open_bytes: Cell::new(0),
             page: RefCell::default(),
         };
-        let partitions = self.selection.partitions.iter();
-        let lanes = partitions.map(|at| run.begin(*at, self.place_of(*at, cursor)));
-        let lanes = stream::iter(lanes).buffered(LOOKUPS_AT_ONCE).try_collect();
-        let lanes = run.turn.recall().run_until_cancelled(lanes).await;
-        let lanes: Vec<_> = lanes.ok_or_else(no_turn)??;
+        let beginning = run.begin_all(cursor);
+        let lanes = run.turn.recall().run_until_cancelled(beginning).await;
+        let mut lanes = lanes.ok_or_else(no_turn)??;
         // Partitions that do not answer must not take all the time of those that do.
         run.deadline = run.deadline.max(Instant::now() + PATIENCE);
-        let mut lanes = Vec::from_iter(lanes.into_iter().flatten());
+        for lane in &mut lanes {
+            if let Some(earlier) = earlier.lanes.remove(&lane.partition) {
+                lane.resume(earlier);
+                run.kept_bytes.update(|all| all + lane.found_bytes);
+            }
+        }
         run.merge(&mut lanes).await?;
         let mut page = run.page.take();
         page.notes.extend(run.decoder.into_notes());
         for lane in lanes {
-            let next = |found: &Found| found.offset + u64::from(self.is_backward);
-            let position = lane.found.front().map_or(lane.edge, next);
+            let position = lane.position(self.is_backward);
             cursor.offsets.insert(lane.partition, position);
             page.offsets_left += position.abs_diff(lane.bound);
             page.unavailable
                 .extend(lane.is_silent.then_some(lane.partition));
+            page.leftovers.lanes.insert(lane.partition, lane);
         }
+        let taken_bytes: usize = page.taken.iter().map(|(_, kept)| kept.len()).sum();
+        page.leftovers.received_bytes = earlier.received_bytes.saturating_add(taken_bytes);
         page.unavailable.sort_indirect();
         // Or a last partition that has not been begun would pass for one that was added.
         let last = self.selection.partitions.iter().max();
@@ -181,14 +245,39 @@ impl Scan<'_> {
 }
 
 impl Run<'_> {
+    /// Returns a lane for each partition that answers.
+    async fn begin_all(&self, cursor: &Cursor) -> Result<Vec<Lane>, Error> {
+        let selection = self.scan.selection;
+        let admin = self.client.admin();
+        let bounds = admin.available_bounds(&selection.topic, &selection.partitions);
+        let mut bounds = timeout(PATIENCE_WITH_ALL, bounds).await.unwrap_or_default();
+        let lanes = selection.partitions.iter().map(|&partition| {
+            let from = self.scan.place_of(partition, cursor);
+            self.begin(partition, bounds.remove(&partition), from)
+        });
+        let lanes = stream::iter(lanes).buffered(LOOKUPS_AT_ONCE);
+        let lanes: Vec<_> = lanes.try_collect().await?;
+        Ok(lanes.into_iter().flatten().collect())
+    }
+
     /// `None` if the partition does not answer.
-    async fn begin(&self, partition: u32, from: OffsetSpec) -> Result<Option<Lane>, Error> {
+    async fn begin(
+        &self,
+        partition: u32,
+        bounds: Option<Bounds>,
+        from: OffsetSpec,
+    ) -> Result<Option<Lane>, Error> {
         let (scan, admin) = (self.scan, self.client.admin());
         let finding = async {
             let topic = &scan.selection.topic;
-            match scan.is_backward {
-                true => positions::find_one(&admin, topic, partition, from).await,
-                false => super::find_start(&admin, topic, partition, from).await,
+            let bounds = match bounds {
+                Some(bounds) => bounds,
+                None => admin.bounds(topic, partition).await?,
+            };
+            if scan.is_backward {
+                positions::find_within(&admin, topic, partition, bounds, from).await
+            } else {
+                super::find_start(&admin, topic, partition, bounds, from).await
             }
         };
         let deadline = self.deadline.min(Instant::now() + PATIENCE);
@@ -231,6 +320,8 @@ impl Run<'_> {
             edge_rank: i64::MIN,
             window: if scan.is_backward { 1 } else { FIRST_WINDOW },
             found: VecDeque::new(),
+            found_bytes: 0,
+            read_at: Instant::now(),
             has_answered: false,
             is_silent: false,
         }))
@@ -257,7 +348,7 @@ impl Run<'_> {
             let Some(lane) = first.map(|(_, at)| &mut lanes[at]) else {
                 break;
             };
-            let kept = lane.found.pop_front().map(|it| it.kept).unwrap_or_default();
+            let kept = lane.take_first();
             (taken, bytes) = (taken + 1, bytes + kept.len());
             self.page.borrow_mut().taken.push((lane.partition, kept));
         }
@@ -280,7 +371,7 @@ impl Run<'_> {
             true => self.deadline,
             false => Instant::now() + PATIENCE,
         };
-        let mut window = Window::new(self.scan, lane);
+        let mut window = Window::new(self.scan, lane, self.read_ahead_bytes);
         let reading = timeout_at(deadline, self.read_window(lane.partition, &mut window));
         match self.turn.recall().run_until_cancelled(reading).await {
             Some(Ok(Ok(()))) => lane.has_answered = true,
@@ -359,6 +450,7 @@ impl Run<'_> {
 /// The records of one window, which arrive in the order of their offsets.
 struct Window<'a> {
     scan: &'a Scan<'a>,
+    read_ahead_bytes: usize,
     offsets: Range<u64>,
     /// Where the lane stands after it, unless it is read forward to its end.
     edge: u64,
@@ -374,13 +466,14 @@ struct Window<'a> {
 
 impl<'a> Window<'a> {
     /// The next one of a lane.
-    fn new(scan: &'a Scan<'a>, lane: &Lane) -> Self {
+    fn new(scan: &'a Scan<'a>, lane: &Lane, read_ahead_bytes: usize) -> Self {
         let offsets = match scan.is_backward {
             true => lane.bound.max(lane.edge.saturating_sub(lane.window))..lane.edge,
             false => lane.edge..lane.bound.min(lane.edge.saturating_add(lane.window)),
         };
         Self {
             scan,
+            read_ahead_bytes,
             edge: offsets.start,
             offsets,
             edge_rank: None,
@@ -422,7 +515,8 @@ impl<'a> Window<'a> {
     }
 
     fn is_full(&self) -> bool {
-        self.found.len() > self.scan.limit || self.kept_bytes > MAX_TAKEN_BYTES
+        let fills_page = self.found.len() > self.scan.limit || self.kept_bytes > MAX_TAKEN_BYTES;
+        fills_page && self.kept_bytes >= self.read_ahead_bytes
     }
 
     /// Moves the lane over what was read, and returns the kept bytes that are of no use: backward,
@@ -442,6 +536,8 @@ impl<'a> Window<'a> {
         }
         lane.edge_rank = self.edge_rank.unwrap_or(lane.edge_rank);
         (lane.edge, lane.found) = (self.edge, self.found);
+        lane.found_bytes = self.kept_bytes;
+        lane.read_at = Instant::now();
         0
     }
 }

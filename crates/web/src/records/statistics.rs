@@ -11,6 +11,7 @@ use highwater_proto::CollectTree as _;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
+use super::read_ahead::Leftovers;
 use super::scan::{MAX_PARTITIONS, Scan};
 use super::{LOOKUPS_AT_ONCE, Selection, place};
 use crate::answer::Document;
@@ -37,7 +38,8 @@ pub(crate) async fn keys(call: &Call<'_>) -> Result<Document, Error> {
             Some(key)
         },
     };
-    let page = scan.run(call, &mut Cursor::of(None, selection.id)?).await?;
+    let mut cursor = Cursor::of(None, selection.id)?;
+    let page = scan.run(call, &mut cursor, Leftovers::default()).await?;
     if page.scanned_records == 0 {
         selection.check_may_read(call).await?;
     }

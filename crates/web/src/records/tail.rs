@@ -88,12 +88,13 @@ impl Tail {
         let admin = client.admin();
         let lookups = selection.partitions.iter().map(|partition| {
             let resumed = cursor.offsets.get(partition).copied();
-            super::find_start(
-                &admin,
-                &topic,
-                *partition,
-                resumed.map_or(from, OffsetSpec::At),
-            )
+            let from = resumed.map_or(from, OffsetSpec::At);
+            let admin = &admin;
+            let topic = &topic;
+            async move {
+                let bounds = admin.bounds(topic, *partition).await?;
+                super::find_start(admin, topic, *partition, bounds, from).await
+            }
         });
         let found: Vec<_> = (stream::iter(lookups)
             .buffered(LOOKUPS_AT_ONCE)

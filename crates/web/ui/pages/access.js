@@ -32,9 +32,9 @@ const OPERATIONS = [
 /** @type {Record<string, string>} */
 const VERDICTS = {
   administrator: "Yes: the user is an administrator.",
-  allowed: "Yes: this rule allows it.",
-  denied: "No: this rule denies it.",
-  "no-rule": "No: no rule allows it.",
+  allowed: "Yes: this ACL allows it.",
+  denied: "No: this ACL denies it.",
+  "no-rule": "No: no ACL allows it.",
   blocked: "No: the user is blocked.",
 };
 
@@ -59,9 +59,9 @@ function Verdict({ question }) {
   const more = (title, rules) => rules.length > 0 && [h("p", null, title), ruleTable(title, rules)];
   return loaded(useGet("/rules/explain", question, 0), (it) => [
     notice(it.allowed ? "good" : "warning", h("b", null, VERDICTS[it.verdict] ?? it.verdict)),
-    it.rule && ruleTable("The rule", [it.rule]),
-    more("The closest rules", it.closest),
-    more("It depends on the address, by these rules", it.by_address),
+    it.rule && ruleTable("The ACL", [it.rule]),
+    more("The closest ACLs", it.closest),
+    more("It depends on the address, by these ACLs", it.by_address),
   ]);
 }
 
@@ -130,7 +130,7 @@ function Rules({ text }) {
   };
   return listing(
     useGet("/rules", {}, 30_000),
-    { ...words, aside: search("Find a rule", text) },
+    { ...words, aside: search("Find an ACL", text) },
     (all) =>
       ruleTable(
         "Rules",

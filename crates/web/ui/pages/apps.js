@@ -25,7 +25,7 @@ import { content } from "./record.js";
 /** @type {Record<string, string>} */
 const HOLDS = {
   oldest: "its watermark is the lowest",
-  unconfirmed: "its leader does not answer, or a transaction is open in it",
+  unconfirmed: "its leader does not respond, or a transaction is open in it",
   no_recent_events: "it is quiet and has had no recent event",
 };
 

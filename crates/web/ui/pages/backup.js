@@ -12,9 +12,9 @@ const POINTS = [
   { title: "Time", cell: (it) => time(it.time_ms) },
   { title: "Age", kind: "number", cell: (it) => span(Math.max(0, Date.now() - it.time_ms) / 1000) },
   {
-    title: "Exact",
+    title: "Consistent",
     kind: "grow",
-    cell: (it) => (it.exact ? "yes" : badge("not exact", "warning")),
+    cell: (it) => (it.exact ? "yes" : badge("inconsistent", "warning")),
   },
 ];
 
@@ -35,9 +35,9 @@ export function Backup() {
   const query = useGet("/remote");
   const { url, in_use: isInUse, hold, points, restores = [] } = query.data ?? {};
   const words = {
-    title: url ? `Points in ${url}, newest first` : "Points",
+    title: url ? `Restore points in ${url}, newest first` : "Restore points",
     line: "highwater remote status",
-    none: isInUse ? "No point was taken yet" : "No topic is uploaded to object storage",
+    none: isInUse ? "No restore point was taken yet" : "No topic is uploaded to object storage",
   };
   const running = restores.filter((it) => it.ready_partitions < it.partitions);
   return h(

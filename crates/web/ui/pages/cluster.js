@@ -29,7 +29,7 @@ export function brokerTable(brokers) {
   const most = Math.max(...brokers.map((it) => it.log_bytes ?? 0));
   /** @param {Schemas["Broker"]} it */
   const state = (it) => [
-    badge(it.alive ? (it.health ?? "no answer") : "down"),
+    badge(it.alive ? (it.health ?? "no response") : "down"),
     it.state !== "active" && badge(it.state, "warning"),
     it.maintenance && badge("maintenance", "warning"),
   ];
@@ -75,7 +75,7 @@ export function moveTable(moves) {
 }
 
 function Brokers() {
-  const words = { title: "Brokers", line: "highwater cluster brokers", none: "No broker answers" };
+  const words = { title: "Brokers", line: "highwater cluster brokers", none: "No broker responds" };
   return listing(useGet("/cluster/brokers", {}, 10_000), words, brokerTable);
 }
 
@@ -196,7 +196,7 @@ function Settings({ text }) {
   const words = {
     title: "Settings",
     line: "highwater cluster config get --all",
-    none: "No broker answers",
+    none: "No broker responds",
   };
   return listing(
     useGet("/cluster/config", { all: true }, 0),

@@ -147,7 +147,7 @@ function Found({ filter, values, isFiltered }) {
   const silent = pages.last?.unavailable ?? [];
   const notes = [
     ...pages.notes,
-    ...(silent.length > 0 ? [`no answer from partitions ${silent.join(", ")}`] : []),
+    ...(silent.length > 0 ? [`no response from partitions ${silent.join(", ")}`] : []),
   ];
   const error = pages.error ?? live.error;
   return card(

@@ -166,6 +166,19 @@ function partitionActions(props) {
   ];
 }
 
+/**
+ * The records of a partition from an offset on. Offsets that were skipped after a loss hold none.
+ * @param {Schemas["Partition"]} partition
+ * @param {number} start
+ */
+function recordsFrom(partition, start) {
+  let records = partition.high_watermark - start;
+  for (const skipped of partition.skipped ?? []) {
+    records -= Math.max(0, skipped.end_offset - Math.max(skipped.start_offset, start));
+  }
+  return records;
+}
+
 /** @param {Shown} props */
 function Partitions({ topic, query }) {
   const explained = useGet("/topics/{topic}/explain", { topic: topic.topic }, 15_000).data ?? [];
@@ -174,9 +187,9 @@ function Partitions({ topic, query }) {
   const perSecond = (it) => {
     const before = first.topic.partitions[it.partition];
     if (!before || before.error || it.error || query.at === first.at) return undefined;
-    return ((it.high_watermark - before.high_watermark) * 1000) / (query.at - first.at);
+    return (recordsFrom(it, before.high_watermark) * 1000) / (query.at - first.at);
   };
-  const held = (/** @type {Schemas["Partition"]} */ it) => it.high_watermark - it.log_start_offset;
+  const held = (/** @type {Schemas["Partition"]} */ it) => recordsFrom(it, it.log_start_offset);
   const most = Math.max(...topic.partitions.map(held));
   /** @param {Schemas["Partition"]} it */
   const remark = (it) => {
@@ -252,7 +265,7 @@ function Keys({ name }) {
       `${skew.toFixed(1)} times an even share. They have ${counted(rest.distinct_keys, "key")}` +
       (rest.without_key > 0 ? `, and ${count(rest.without_key)} have none.` : ".") +
       (rest.unavailable.length > 0
-        ? ` Partitions ${rest.unavailable.join(", ")} did not answer.`
+        ? ` Partitions ${rest.unavailable.join(", ")} did not respond.`
         : "");
     return [
       card(

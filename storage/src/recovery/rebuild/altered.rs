@@ -69,7 +69,7 @@ impl Rebuilder<'_> {
             || (segment.has_frame_past_end()).map_err(|error| of_new_file(build, error));
         if may_go_on && (found != Found::AsExpected || has_later_frame()?) {
             let path = segment.path();
-            tracing::warn!(path = %path.display(), index = %end, "cached frames are damaged");
+            tracing::warn!(path = %path.display(), index = %end, "cached frames are corrupt");
             build.broken_below = limit;
         }
         Ok(())

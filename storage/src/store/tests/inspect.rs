@@ -57,11 +57,11 @@ fn damaged_files_are_shown_as_such() {
     }
     let text = shown(&fs, Detail::Everything);
     assert!(
-        text.contains("identity is damaged") && text.contains("no header of a segment"),
+        text.contains("identity is corrupt") && text.contains("no header of a segment"),
         "{text}"
     );
     assert!(
-        text.contains("checkpoint 2: checkpoint/000000000002.checkpoint is damaged"),
+        text.contains("checkpoint 2: checkpoint/000000000002.checkpoint is corrupt"),
         "{text}"
     );
 }

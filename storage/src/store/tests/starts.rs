@@ -378,9 +378,8 @@ fn segments_make_up_for_the_whole_journal_and_no_offset_is_given_twice() {
     repair(&fs);
     let found = open(&crash(&fs, CrashMode::PowerDropped)).logs.remove(0);
     assert_eq!((entries(&found.log), found.damage), (entries(log), None));
-    let lost = found.log.lost_tail().unwrap();
-    assert_eq!(lost.from_offset, log.next_offset());
-    assert_eq!(lost.to_offset, log.next_offset().plus(1 << 20));
+    let lost = crate::LostTail::of_unknown_length(log.next_offset());
+    assert_eq!(found.log.lost_tail(), Some(lost));
 }
 
 #[test]
@@ -470,7 +469,8 @@ fn a_repair_ends_a_log_where_its_offsets_do_not_fit_together() {
     let RecoveredLog { log, damage, .. } = open(&fs).logs.remove(0);
     assert_eq!((log.last_index(), damage), (RaftIndex(3), None));
     let lost = log.lost_tail().unwrap();
-    assert!(lost.from_offset == Offset(6) && lost.to_offset >= Offset(54));
+    assert_eq!((lost.from_offset, lost.to_offset), (Offset(6), Offset(54)));
+    assert_eq!(lost.kind, crate::TailKind::Unbounded);
 }
 
 #[test]
@@ -554,7 +554,9 @@ fn a_later_applied_state_is_stored_before_a_hole_is_filled() {
     let mut applied = repair.damaged_logs().next().unwrap().1.applied.clone();
     applied.index = RaftIndex(5);
     fs.record_images();
-    repair.advance([(LogId(7), applied)].into()).unwrap();
+    repair
+        .advance([(LogId(7), applied)].into(), &[].into())
+        .unwrap();
     repair.execute().unwrap();
     for image in fs.take_images() {
         let fs = image.crash(CrashMode::Process, 1);

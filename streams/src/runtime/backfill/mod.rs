@@ -20,6 +20,7 @@ use super::deployment::{Deployment, catalog, sizes};
 use super::draft::{Draft, Survey};
 use super::lease::Lease;
 use super::misplaced::{self, Finding};
+use super::offsets::commit_in;
 use super::session::{self, End, Session};
 use super::stores::Stores;
 use super::written_topics::create_topics;
@@ -103,7 +104,8 @@ async fn deploy(
     let mut written = create_topics(&admin, &mut plan, &stored, &existing).await?;
     // The session deletes the local checkpoints of all changelogs that it does not know.
     written.extend(draft.written.clone());
-    let mut deployment = Deployment::new(runner, plan, stored, written, &existing);
+    let losses = Arc::clone(&draft.losses);
+    let mut deployment = Deployment::new(runner, plan, stored, written, &existing, losses);
     deployment.backfill = Some(BackfillRun {
         request: lease.request().clone(),
         offsets,
@@ -124,9 +126,10 @@ async fn committed_ends(
     for (topic, source) in draft.plan.input_sources() {
         for partition in 0..source.partitions {
             let place = partition_of(&topic.into(), partition);
-            let commit = survey.commits.offsets.get(&place);
+            let commit = commit_in(&survey.commits, topic, partition);
             let offset = commit.map_or(0, |commit| commit.offset.0);
-            let has_more = offset < admin.high_watermark(topic, partition).await?.0;
+            let end = admin.high_watermark(topic, partition).await?.0;
+            let has_more = draft.losses.records_in(topic, partition, offset, end) > 0;
             if has_more {
                 let progress = commit.and_then(|it| Progress::parse(offset, &it.metadata));
                 let progress = progress.unwrap_or(Progress::start(offset));

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use highwater_client::{Offset, OffsetCommit, Record, TopicPartition, Transaction};
-use highwater_streams_plan::{self as stored, PLAN_KEY};
+use highwater_streams_plan::{self as stored, PLAN_KEY, topics};
 
 use crate::error::{Error, Result};
 use crate::runtime::deployment::catalog;
@@ -165,7 +165,7 @@ fn parse(key: &[u8], value: &[u8]) -> Option<OffsetCommit> {
 pub(super) async fn delete_all_topics(instance: &Instance) -> Result<()> {
     let app = &instance.settings.name;
     let admin = instance.client.admin().override_owner();
-    let prefix = Backfill::topic_prefix(app);
+    let prefix = topics::backfill_prefix(app);
     let mut topics = catalog(&admin).await?;
     topics.retain(|name, _| name.starts_with(&prefix));
     let offsets = topics.remove_entry(&Backfill::offsets_topic(app));

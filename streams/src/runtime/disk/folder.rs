@@ -166,7 +166,7 @@ fn is_at(_: &File, path: &Path) -> bool {
 
 pub(super) fn unusable(folder: &Path, error: &io::Error) -> Error {
     let problem = format!(
-        "{error}. It holds {} MiB, and must be writable with room for eight times the state. \
+        "{error}. It holds {} MiB, and must be writable with space for eight times the state. \
          Repair that, or choose another place with `App::state`. While no instance uses the folder \
          it can be deleted, and is rebuilt from the changelog",
         bytes_in(folder) >> 20

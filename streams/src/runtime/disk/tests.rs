@@ -71,7 +71,7 @@ fn a_missing_table_is_damage_in_the_words_of_the_system() {
     let folder = tempfile::tempdir().unwrap();
     let missing = fjall::LsmError::Io(std::io::Error::new(ErrorKind::NotFound, "no such file"));
     let error = guarded::<()>(folder.path(), || Err(fjall::Error::Storage(missing))).unwrap_err();
-    let expected = "it is damaged (no such file)";
+    let expected = "it is corrupt (no such file)";
     assert!(matches!(error, Error::Store { problem, .. } if problem == expected));
 }
 
@@ -582,4 +582,24 @@ fn the_next_copy_in_a_process_waits_for_the_workers_and_the_sweep_of_one_that_ha
     assert!(holders.is_empty());
     let next = Disk::lock(folder.path()).unwrap().unwrap();
     next.checkpoint("task").unwrap();
+}
+
+#[test]
+fn only_blocks_that_are_still_held_count_towards_an_early_checkpoint() {
+    let folder = tempfile::tempdir().unwrap();
+    let disk = Disk::lock(folder.path()).unwrap().unwrap();
+    let (saved, ..) = disk.checkpoint("task").unwrap();
+    let mut store = Store::new(Some(Box::new(saved)), 0);
+    let value = [0; 1000];
+    store.apply(Update::new(b"count/0/a", Some(&value), true));
+    assert_eq!(store.unsaved_block_bytes(), 0);
+
+    store.apply(Update::new(b"/held/count/0", Some(&value), true));
+    let one_block = store.unsaved_block_bytes();
+    assert!(one_block > value.len());
+    store.apply(Update::new(b"/held/count/1", Some(&value), true));
+    store.apply(Update::new(b"/held/count/0", None, false));
+    assert_eq!(store.unsaved_block_bytes(), one_block);
+    store.write_checkpoint().unwrap();
+    assert_eq!(store.unsaved_block_bytes(), 0);
 }

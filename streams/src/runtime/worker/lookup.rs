@@ -1,14 +1,16 @@
 //! A task's requests to brokers. They run in the background and do not block other tasks.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use highwater_client::StartOffset;
+use highwater_client::{StartOffset, TopicPartition};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{Error, Result};
 use crate::runtime::session::Session;
-use crate::runtime::{joined, partition_of};
+use crate::runtime::{joined, losses, partition_of};
 use crate::task::{Progress, TaskId};
 use crate::time::Now;
 
@@ -46,9 +48,9 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
     let backfill = session.deployment.backfill.as_ref();
     let committed = match backfill {
         Some(backfill) => backfill.offsets.committed.clone(),
-        None => session.member.committed(&inputs).await?,
+        None => losses::committed_offsets(&session, &inputs).await?,
     };
-    let (mut progress, mut input_ends) = (Vec::new(), Vec::new());
+    let mut progress = Vec::new();
     for input in &inputs {
         let topic = input.topic.to_string();
         let earliest = admin
@@ -76,24 +78,37 @@ pub(super) async fn handover(session: Arc<Session>, task: TaskId) -> Result<Hand
             at = at.joining();
         }
         if at.offset < earliest {
-            return Err(Error::Gap {
-                topic,
-                partition,
-                missing: earliest - at.offset,
-            });
+            require_no_deleted_records(&session, input, at.offset..earliest).await?;
+            at.offset = earliest;
         }
         progress.push(at);
-        input_ends.push(admin.high_watermark(&topic, partition).await?.0);
     }
-    let state_end = match session.plan().state_topic(task.stage) {
-        Some(topic) => admin.high_watermark(&topic, partition).await?.0,
-        None => 0,
-    };
+    let state_topic = Vec::from_iter(session.plan().state_topic(task.stage));
+    let state_ends = ends(Arc::clone(&session), state_topic, partition).await?;
+    let input_ends = ends(Arc::clone(&session), session.topics_of(task), partition).await?;
     Ok(Handover {
         progress,
-        state_end,
-        input_ends,
+        state_end: state_ends.high_watermarks.first().copied().unwrap_or(0),
+        input_ends: input_ends.high_watermarks,
     })
+}
+
+/// Fails unless a loss has skipped all these offsets, which lie before the start of the partition.
+async fn require_no_deleted_records(
+    session: &Session,
+    of: &TopicPartition,
+    offsets: Range<u64>,
+) -> Result<()> {
+    let admin = session.instance.client.admin();
+    let losses = admin.losses(&of.topic, of.partition).await?;
+    match losses.records_in(offsets) {
+        0 => Ok(()),
+        missing => Err(Error::Gap {
+            topic: of.topic.to_string(),
+            partition: of.partition,
+            missing,
+        }),
+    }
 }
 
 pub(super) struct Ends {
@@ -109,13 +124,18 @@ pub(super) async fn ends(
     partition: u32,
 ) -> Result<Ends> {
     let (admin, asked) = (session.instance.client.admin(), session.instance.now());
-    let mut ends = Vec::new();
+    let mut high_watermarks = Vec::new();
+    let mut by_partition = BTreeMap::new();
     for topic in topics {
-        ends.push(admin.high_watermark(&topic, partition).await?.0);
+        let end = admin.high_watermark(&topic, partition).await?.0;
+        high_watermarks.push(end);
+        by_partition.insert(partition_of(&topic, partition), end);
     }
+    let answered = session.instance.now();
+    losses::check_ends(&session, by_partition).await?;
     Ok(Ends {
-        high_watermarks: ends,
+        high_watermarks,
         asked,
-        answered: session.instance.now(),
+        answered,
     })
 }

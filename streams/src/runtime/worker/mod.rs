@@ -35,6 +35,9 @@ use crate::time::Now;
 
 /// This much committed state in memory triggers an early checkpoint.
 const CHECKPOINT_BYTES: usize = 64 << 20;
+/// The same for blocks of held events. They are never overwritten, so memory saves a write only for
+/// those that are used up within a few commits.
+const CHECKPOINT_BLOCK_BYTES: usize = 24 << 20;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_mins(1);
 const TICK: Duration = Duration::from_millis(50);
 const TICK_WHILE_STARTING: Duration = Duration::from_millis(5);
@@ -369,8 +372,12 @@ impl Worker {
             .filter(|slot| is_due || !slot.is_congested);
         let stores = Vec::from_iter(writable.map(|slot| &mut slot.store));
         let unsaved: usize = stores.iter().map(|store| store.unsaved_bytes()).sum();
+        let in_blocks: usize = stores.iter().map(|store| store.unsaved_block_bytes()).sum();
         if is_due || unsaved >= CHECKPOINT_BYTES.min(self.session.instance.settings.cache_bytes) {
             stores.into_iter().try_for_each(Store::write_checkpoint)?;
+        } else if in_blocks >= CHECKPOINT_BLOCK_BYTES {
+            let mut holding = stores.into_iter().filter(|it| it.unsaved_block_bytes() > 0);
+            holding.try_for_each(Store::write_checkpoint)?;
         }
         if is_due {
             self.next_checkpoint = now.elapsed + CHECKPOINT_INTERVAL;

@@ -72,9 +72,10 @@ impl Notes {
         }
         for (step, (topic, reason)) in &counts.set_aside {
             let subject = format!("operator `{step}` sends records to {topic}");
-            let advice = match *topic == topics::late(&instance.settings.name) {
-                true => ". `Topic::disorder` allows for disorder, and `max_delay` for pauses",
-                false => "",
+            let advice = if *topic == topics::late(&instance.settings.name) {
+                ". `Topic::disorder` allows for out-of-order events, and `max_delay` for pauses"
+            } else {
+                ""
             };
             instance.warn(&subject, format_args!("{subject}: {reason:?}{advice}"));
         }

@@ -55,6 +55,8 @@ pub(super) struct Slot {
     /// answers about the state log.
     input_probe: Option<Lookup<Ends>>,
     next_probe: Duration,
+    /// Asks for the inputs that await the end of their load.
+    load_probe: Option<Lookup<Vec<u64>>>,
     host: Arc<Host>,
     pacing: Pacing,
     notes: Notes,
@@ -90,6 +92,7 @@ impl Slot {
             probe: None,
             input_probe: None,
             next_probe: Duration::ZERO,
+            load_probe: None,
             host: Arc::clone(host),
             pacing: Pacing::START,
             notes: Notes::default(),
@@ -197,7 +200,9 @@ impl Slot {
         ) {
             (self.ends, self.probe, self.next_probe) = (Vec::new(), None, Duration::ZERO);
         }
-        (self.phase, self.input_probe) = (phase, None);
+        self.phase = phase;
+        self.input_probe = None;
+        self.load_probe = None;
     }
 
     fn topics(&self) -> Vec<Arc<str>> {
@@ -301,6 +306,7 @@ impl Slot {
         }
         self.read_board();
         self.probe(now);
+        self.probe_loads()?;
         if self.running().is_none() {
             self.following.advance(|end| self.store.has_reached(end));
             self.store.set_lag(self.following.lag(now.elapsed));
@@ -353,24 +359,17 @@ impl Slot {
             ..TaskStatus::default()
         };
         let (mut behind, mut notes) = (Some(0), Vec::new());
-        let lag = |positions: &mut dyn Iterator<Item = u64>| {
-            let inputs = positions.zip(&self.input_ends);
-            inputs.map(|(at, end)| end.saturating_sub(at)).sum()
-        };
         if let Phase::Running(task) = &self.phase {
-            status.lag = lag(&mut task.partitions().map(|input| input.position));
+            status.lag = self.lag(task.partitions().map(|input| input.position));
             status.watermark_ms = task.watermark().map(Time::as_millis);
             status.held_by = task.held_by(now);
             notes = self.notes.current(&self.session, self.id, task, now);
         } else {
-            behind = self
-                .ends
-                .first()
-                .map(|end| end.saturating_sub(self.store.offset));
+            behind = self.ends.first().map(|end| self.unrestored_records(*end));
             let mut left = behind.unwrap_or_default();
             if let Phase::Restoring { end } = self.phase {
-                left = left.max(end.saturating_sub(self.store.offset));
-                status.lag = lag(&mut self.committed.iter().map(|it| it.offset));
+                left = left.max(self.unrestored_records(end));
+                status.lag = self.lag(self.committed.iter().map(|it| it.offset));
             }
             status.restore_records_left = Some(left);
         }
@@ -384,6 +383,24 @@ impl Slot {
             Phase::Standby => board.tasks.remove(&self.id),
             _ => board.tasks.insert(self.id, TaskReport { status, notes }),
         };
+    }
+
+    /// The records of the inputs from these positions on.
+    fn lag(&self, positions: impl Iterator<Item = u64>) -> u64 {
+        let losses = &self.session.deployment.losses;
+        let partition = self.id.partition;
+        let topics = self.session.plan().stages[self.id.stage].topics_of(partition);
+        let inputs = topics.zip(positions).zip(&self.input_ends);
+        inputs
+            .map(|((topic, position), end)| losses.records_in(topic, partition, position, *end))
+            .sum()
+    }
+
+    /// The records of the changelog before `end` that the store lacks.
+    fn unrestored_records(&self, end: u64) -> u64 {
+        let losses = &self.session.deployment.losses;
+        let topic = self.state_topic.as_deref().unwrap_or_default();
+        losses.records_in(topic, self.id.partition, self.store.offset, end)
     }
 
     /// The task's last commit is durable.

@@ -11,6 +11,7 @@ use crate::task::timing::Timing;
 use crate::time::{
     AT_ONCE, Around, Mark, Now, Position, Published, Sightings, TopicTime, frontier_at, loaded_at,
 };
+use crate::topology::Loading;
 
 /// Lets the frontier of a quiet partition follow the other partitions. See
 /// [`Newest`](crate::time::Newest).
@@ -59,7 +60,7 @@ impl Input {
     /// The position of the event that comes next.
     #[inline]
     pub(in crate::task) fn position_of(&self, record: &Record, time: Time, now: Now) -> Position {
-        if self.is_loaded_in_order
+        if self.loading == Loading::FirstSorted
             && let Timing::Partition(partition) = &self.timing
         {
             let stream_time = partition.stream_time_of(time, now);
@@ -67,7 +68,7 @@ impl Input {
         }
         // A change that an earlier program has repartitioned without an order key must keep its
         // place in the log. Its time may be older than that of the change which it replaces.
-        if self.goes_first || self.has_sorted_changes {
+        if self.loading.goes_first() || self.has_sorted_changes {
             return AT_ONCE;
         }
         let Timing::Partition(partition) = &self.timing else {
@@ -90,12 +91,13 @@ impl Input {
     /// The position of a retried record of this input. It follows all that the task has read, so no
     /// older row of its key that still waits in a sorter can overwrite it.
     pub(in crate::task) fn position_of_retried(&self) -> Position {
+        let goes_first = self.loading.goes_first();
         let stream_time = match &self.timing {
-            Timing::Partition(partition) if self.is_loaded_in_order => {
+            Timing::Partition(partition) if self.loading == Loading::FirstSorted => {
                 return loaded_at(self.position_at(partition.known.stream_time, self.position));
             }
-            Timing::Partition(partition) if !self.goes_first => partition.known.stream_time,
-            Timing::Processing(clock) if !self.goes_first => *clock,
+            Timing::Partition(partition) if !goes_first => partition.known.stream_time,
+            Timing::Processing(clock) if !goes_first => *clock,
             _ => return AT_ONCE,
         };
         let last = Position {
@@ -111,10 +113,13 @@ impl Input {
         if self.counts {
             watermark = watermark.max(floor);
         }
+        let goes_first = self.loading.goes_first();
         let mut frontier = match &self.timing {
+            // The marks of the senders may be from before a restart.
+            Timing::Moved(_) if self.position < self.load_end.min(self.end) => Position::MIN,
             Timing::Moved(moved) => moved.senders.lowest().frontier,
-            _ if self.goes_first && self.position < self.backlog_end.min(self.end) => Position::MIN,
-            _ if self.goes_first => Position::MAX,
+            _ if goes_first && self.position < self.backlog_end.min(self.end) => Position::MIN,
+            _ if goes_first => Position::MAX,
             Timing::Processing(clock) => self.position_at(*clock, self.position),
             Timing::Partition(_) if self.is_ordered_by_own_time() => Position::MIN,
             Timing::Partition(partition) => match &self.head {
@@ -124,7 +129,7 @@ impl Input {
                 _ => self.position_at(partition.known.stream_time, self.position),
             },
         };
-        if !self.goes_first {
+        if !goes_first {
             let limit = self.following.limit.filter(|_| !self.has_ended());
             let followed = self.following.frontier.min(limit.unwrap_or(Position::MAX));
             frontier = frontier

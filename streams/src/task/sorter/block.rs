@@ -21,8 +21,9 @@ use crate::time::OrderKey;
 use crate::topic::key_bytes;
 use crate::{BoxError, Key, Stored, Time};
 
-/// A block is closed at this size. It is the unit that is loaded when the bound reaches it.
-const BLOCK_BYTES: usize = 256 << 10;
+/// A block is closed at this size. It is the unit that is loaded when the bound reaches it. Two
+/// must fit into one batch of the changelog, or each would leave half a batch buffer unused.
+const BLOCK_BYTES: usize = 240 << 10;
 /// About what an event takes in a block besides its key, its value and its record.
 const EVENT_OVERHEAD_BYTES: usize = 32;
 
@@ -298,7 +299,9 @@ impl Draft {
             sources: inputs.collect(),
             records: &batch,
         };
-        let mut bytes = Vec::with_capacity(BLOCK_BYTES);
+        // Twice the estimate, so that the buffer need not grow.
+        let overhead = 2 * block.events.len() * EVENT_OVERHEAD_BYTES;
+        let mut bytes = Vec::with_capacity(self.bytes.len() + batch.len() + overhead);
         postcard::to_extend(&block, &mut bytes)?;
         Ok((bytes, batch))
     }

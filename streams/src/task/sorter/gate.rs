@@ -105,7 +105,7 @@ fn bound(pass: &Pass<'_>) -> Position {
 #[inline]
 fn timer_bound(pass: &Pass<'_>, bound: Position) -> Position {
     let step = pass.step();
-    if step.goes_first && step.waits == Waits::ForFrontier {
+    if step.loading.goes_first() && step.waits == Waits::ForFrontier {
         return frontier_at(pass.watermark(), step.disorder);
     }
     bound

@@ -316,7 +316,8 @@ impl<K: Key, V: Stored> Queue<K, V> {
             let (Some(block), Some(first)) = (&mut run.block, run.events.front()) else {
                 continue;
             };
-            loaded_bytes += block.bytes;
+            // For small events, the fixed part in memory is larger than the stored form.
+            loaded_bytes += block.bytes + run.events.capacity() * size_of::<Held<K, V>>();
             if loaded_bytes > limit && !is_used {
                 run.first = first.event.order.clone();
                 block.remaining = Some(run.events.len());

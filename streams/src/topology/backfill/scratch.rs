@@ -12,7 +12,9 @@ use highwater_streams_plan::{self as stored, held, state_log, topics};
 use super::{Backfill, Id};
 use crate::steps::{RESULTS, source, stateless};
 use crate::time::{Mark, Neighbours, Position};
-use crate::topology::{Edge, Needs, Node, Plan, PlannedStep, Port, Rows, Stage, Waits, Work};
+use crate::topology::{
+    Edge, Loading, Needs, Node, Plan, PlannedStep, Port, Rows, Stage, Waits, Work,
+};
 use crate::{Time, Topic};
 
 /// The state that a backfill copies from one of its changelogs to one of the app.
@@ -45,12 +47,6 @@ impl Transfer {
 }
 
 impl Backfill {
-    /// The start of the names of all topics that the backfills of an app have. No other topic of
-    /// the app begins so, because the names of operators have no dot.
-    pub(crate) fn topic_prefix(app: &str) -> String {
-        format!("{app}-backfill.")
-    }
-
     /// The topic that has a backfill's offsets. Those of the app's group must stay.
     pub(crate) fn offsets_topic(app: &str) -> String {
         topics::state(app, "backfill.offsets")
@@ -166,7 +162,7 @@ fn scratch_stage(stage: &Stage) -> String {
 
 fn scratch_topic(app: &Plan, repartition_topic: &str) -> Arc<str> {
     let rest = &repartition_topic[app.app.len() + 1..];
-    format!("{}{rest}", Backfill::topic_prefix(&app.app)).into()
+    format!("{}{rest}", topics::backfill_prefix(&app.app)).into()
 }
 
 fn use_scratch_topics(app: &Plan, node: &mut Node) {
@@ -222,7 +218,7 @@ fn silent_input(unread: Position) -> PlannedStep {
 fn changelog_source(topic: &str, partitions: u32) -> PlannedStep {
     let topic = Topic::<Bytes, Bytes>::bytes(topic);
     PlannedStep {
-        goes_first: true,
+        loading: Loading::First,
         ..unordered_step(source::table(&topic), partitions)
     }
 }
@@ -233,7 +229,7 @@ fn unordered_step(node: Node, partitions: u32) -> PlannedStep {
         partitions,
         last_readers: Vec::new(),
         needs: Needs::default(),
-        goes_first: false,
+        loading: Loading::WithEvents,
         waits: Waits::ForNothing,
         disorder: std::time::Duration::ZERO,
         result_disorder: std::time::Duration::ZERO,

@@ -116,6 +116,25 @@ async fn cluster_with_operator() -> (Cluster, Client) {
 }
 
 #[tokio::test]
+async fn an_upgrade_needs_no_permission_for_a_retry_topic_that_does_not_exist() {
+    let (cluster, operator) = cluster_with_operator().await;
+    cluster.create("in", 1).await;
+    for grant in ["in", "out", "copy", "app-retry.app-count-moved --deny"] {
+        command(&cluster, &format!("grant operator all topic {grant}")).await;
+    }
+    cluster.send(&["a"]).await;
+    let first = counting("in", "out").run_to_end_on(&operator);
+    in_time(first).await.unwrap();
+
+    // The repartition topic goes, so the upgrade looks for events that are left for it.
+    let copying = app();
+    copying.stream(&text("in")).to(&text("copy"));
+    cluster.send(&["b"]).await;
+    in_time(copying.run_to_end_on(&operator)).await.unwrap();
+    assert_eq!(cluster.table("copy").await.len(), 1);
+}
+
+#[tokio::test]
 async fn no_command_passes_over_a_state_log_that_is_hidden_or_has_lost_its_owner() {
     let (cluster, operator) = cluster_with_operator().await;
     cluster.create("in", 1).await;

@@ -2,7 +2,7 @@
 
 use highwater_client::{ConfigChanges, Record};
 use highwater_kit::{embedded, in_time};
-use highwater_streams::{App, Error, Topic};
+use highwater_streams::{App, Backend, Error, Topic};
 use highwater_streams_plan::HALT_KEY;
 
 use super::past::{attempt, change_plan, command, reset};
@@ -18,10 +18,16 @@ fn counting() -> App {
 /// Runs `counting` for two events, and then recovers `topic` from a replica that has missed the
 /// second. Also returns the other brokers, which must keep running.
 async fn cluster_after_recovery_of(topic: &str) -> (Cluster, embedded::Cluster) {
+    let (mut cluster, mut others) = cluster_with_stale_replica_of(topic).await;
+    recover(&mut cluster, &mut others, topic).await;
+    (cluster, others)
+}
+
+async fn cluster_with_stale_replica_of(topic: &str) -> (Cluster, embedded::Cluster) {
     let mut others = embedded::Cluster::new(5, 3, |_, config| config.groups.coordinators = 1);
     let first = others.builder(1).start();
     let (first, ()) = tokio::join!(first, others.start_all(&[2, 3]));
-    let mut cluster = Cluster::of(vec![first.unwrap()], 1).await;
+    let cluster = Cluster::of(vec![first.unwrap()], 1).await;
     cluster.send(&["a"]).await;
     cluster.run(counting()).await;
 
@@ -32,7 +38,10 @@ async fn cluster_after_recovery_of(topic: &str) -> (Cluster, embedded::Cluster) 
     others.stop(3).await;
     cluster.send(&["a"]).await;
     cluster.run(counting()).await;
+    (cluster, others)
+}
 
+async fn recover(cluster: &mut Cluster, others: &mut embedded::Cluster, topic: &str) {
     others.stop_all(&[4, 5]).await;
     others.restart(3).await;
     let admin = cluster.client.admin();
@@ -42,40 +51,66 @@ async fn cluster_after_recovery_of(topic: &str) -> (Cluster, embedded::Cluster) 
     }
     let line = format!("cluster recover {topic} --yes");
     let is_recovered = async || {
-        let outcome = attempt(&cluster, &line).await;
+        let outcome = attempt(cluster, &line).await;
         outcome.failures.is_empty() && outcome.json.is_some_and(|json| json.contains(topic))
     };
     highwater_kit::until("the recovery", is_recovered).await;
     // The old producer would fail, because its last record is gone.
     cluster.producer = cluster.client.producer().build().unwrap();
-    (cluster, others)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_app_that_has_read_beyond_the_end_of_its_input_stays_halted_until_a_reset() {
+async fn an_app_skips_no_record_after_the_recovery_of_its_input() {
     let (cluster, _others) = cluster_after_recovery_of("in").await;
-    let cause = "has set that partition back to 1";
-    cluster.assert_refused(counting(), cause).await;
-
-    // The offset is in the partition again, but the app would skip a record.
     cluster.send(&["a", "a"]).await;
+    assert_eq!(cluster.run(counting()).await.records, 2);
+    // The state still has the record that the input has lost.
+    assert_eq!(cluster.shown("out").await, "a=4");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_app_halts_after_the_recovery_of_its_output() {
+    let (cluster, _others) = cluster_after_recovery_of("out").await;
+    let cause = "halted because out/0 may have lost records";
     cluster.assert_refused(counting(), cause).await;
+    reset(&cluster, "earliest").await;
+    assert_eq!(cluster.run(counting()).await.records, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_app_halts_after_the_recovery_of_its_offsets() {
+    let (cluster, _others) = cluster_after_recovery_of("__consumer_groups").await;
+    let cause = "halted because a recovery or a repair may have set back its offsets";
     let notes = attempt(&cluster, "app describe app").await.notes.concat();
     assert!(notes.contains(cause), "{notes}");
-    let folder = tempfile::tempdir().unwrap();
-    let savepoint = format!("app savepoint app {}/file", folder.path().display());
-    let failures = format!("{:?}", attempt(&cluster, &savepoint).await.failures);
-    assert!(failures.contains("it is halted"), "{failures}");
-
+    cluster.assert_refused(counting(), cause).await;
     reset(&cluster, "earliest").await;
-    assert_eq!(cluster.run(counting()).await.records, 3);
+    assert_eq!(cluster.run(counting()).await.records, 2);
+    assert_eq!(cluster.run(counting()).await.records, 0);
+
+    // An app that starts after the loss has lost nothing.
+    let later = || {
+        let app = App::new("later").state(Backend::Memory);
+        app.stream(&text("in")).to(&text("copies"));
+        app
+    };
+    assert_eq!(cluster.run(later()).await.records, 2);
+    assert_eq!(cluster.run(later()).await.records, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recovery_halts_the_app_whose_results_it_has_lost() {
-    let (cluster, _others) = cluster_after_recovery_of("out").await;
-    let cause = "halted because a recovery has set back";
-    cluster.assert_refused(counting(), cause).await;
+async fn a_running_app_halts_after_the_recovery_of_its_offsets() {
+    let (mut cluster, mut others) = cluster_with_stale_replica_of("__consumer_groups").await;
+    let mut instance = cluster.start(counting()).await;
+    until(&mut instance, runs(1)).await;
+    recover(&mut cluster, &mut others, "__consumer_groups").await;
+    cluster.send(&["a"]).await;
+    let error = in_time(instance.wait()).await.unwrap_err();
+    assert!(
+        error.to_string().contains("set back its offsets"),
+        "{error}"
+    );
+    assert_eq!(cluster.shown("out").await, "a=2");
 }
 
 #[tokio::test]

@@ -67,7 +67,7 @@ fn smoke(app: App) -> App {
 }
 
 #[tokio::test]
-#[ignore = "the test below starts this in processes of its own"]
+#[ignore = "a child process of other tests"]
 async fn copy() {
     let Some(broker) = broker_of_parent() else {
         return;

@@ -146,6 +146,31 @@ async fn the_newest_row_wins_in_a_table_that_is_loaded_first_and_has_keys_in_two
 }
 
 #[tokio::test]
+async fn changes_of_a_repartitioned_table_that_is_loaded_first_precede_events_after_a_restart() {
+    for is_bounded in [false, true] {
+        let cluster = Cluster::new(2).await;
+        cluster.create("rows", 2).await;
+        let mut expected = String::new();
+        for (row, time) in [("old", at("10:00")), ("new", at("11:00"))] {
+            for key in KEYS {
+                cluster.send_to("rows", key, row, time).await;
+                cluster.send_to("in", key, "event", time).await;
+            }
+            expected = KEYS.map(|key| format!("{key}={row}")).join(" ");
+            let app = lookup(&text("rows").load_first().repartition());
+            if is_bounded {
+                cluster.catch_up(app).await;
+            } else {
+                let instance = cluster.start(app).await;
+                cluster.await_output(&expected).await;
+                instance.stop().await.unwrap();
+            }
+        }
+        assert_eq!(cluster.shown("out").await, expected);
+    }
+}
+
+#[tokio::test]
 async fn a_new_table_is_searched_whole_for_misplaced_keys_before_any_task_starts() {
     let cluster = Cluster::new(2).await;
     cluster.create("rows", 2).await;
@@ -257,7 +282,7 @@ async fn an_app_that_has_stored_misplaced_state_stops_unless_it_trusts_the_parti
 }
 
 #[tokio::test]
-#[ignore = "the test below starts this in a process of its own"]
+#[ignore = "a child process of other tests"]
 async fn one_count() {
     let Some(broker) = broker_of_parent() else {
         return;

@@ -17,6 +17,7 @@ mod halts;
 mod inputs;
 mod killable;
 mod kills;
+mod losses;
 mod many_tasks;
 mod misplaced;
 mod network;

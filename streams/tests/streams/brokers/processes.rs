@@ -76,7 +76,7 @@ pub(super) fn broker_of_parent() -> Option<String> {
 }
 
 #[tokio::test]
-#[ignore = "the test below starts this in a process of its own"]
+#[ignore = "a child process of other tests"]
 async fn producer() {
     let Some(broker) = broker_of_parent() else {
         return;
@@ -86,7 +86,7 @@ async fn producer() {
 }
 
 #[tokio::test]
-#[ignore = "the test below starts this in a process of its own"]
+#[ignore = "a child process of other tests"]
 async fn consumer() {
     let Some(broker) = broker_of_parent() else {
         return;

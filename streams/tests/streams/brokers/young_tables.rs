@@ -1,13 +1,15 @@
 //! Lookups whose events are older than the first row of their table.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use highwater_kit::in_time;
 use highwater_streams::{App, Start, Time, Topic, at};
+use tokio::sync::Notify;
 
 use super::past::attempt;
 use super::{Cluster, app, runs, until};
-use crate::fixture::{seconds, text};
+use crate::fixture::{minutes, seconds, text};
 
 fn lookup(events: &Topic<String, String>, rows: &Topic<String, String>) -> App {
     let app = app();
@@ -61,15 +63,53 @@ async fn the_event_times_of_the_records_that_the_app_will_read_decide() {
 
 #[tokio::test]
 async fn old_events_are_refused_while_their_table_is_empty() {
+    for rows in [text("rows"), text("rows").load_first()] {
+        let cluster = Cluster::new(2).await;
+        cluster.create("rows", 2).await;
+        cluster.send_to("in", "a", "event", at("09:00")).await;
+        let undecided = lookup(&text("in"), &rows);
+        cluster.assert_refused(undecided, "rows is empty").await;
+        cluster.run(lookup(&text("in"), &rows.starts_empty())).await;
+        assert_eq!(cluster.shown("out").await, "a=none");
+    }
+}
+
+#[tokio::test]
+async fn a_running_app_commits_no_old_event_that_finds_a_table_to_load_first_empty() {
     let cluster = Cluster::new(2).await;
     cluster.create("rows", 2).await;
+    let rows = text("rows").load_first();
+    let mut instance = cluster.start(lookup(&text("in"), &rows)).await;
+    until(&mut instance, runs(2)).await;
     cluster.send_to("in", "a", "event", at("09:00")).await;
-    let undecided = lookup(&text("in"), &text("rows"));
-    cluster.assert_refused(undecided, "rows is empty").await;
-    cluster
-        .run(lookup(&text("in"), &text("rows").starts_empty()))
-        .await;
-    assert_eq!(cluster.shown("out").await, "a=none");
+    let error = in_time(instance.wait()).await.unwrap_err().to_string();
+    assert!(error.contains("rows is empty"), "{error}");
+    assert_eq!(cluster.shown("out").await, "");
+}
+
+#[tokio::test]
+async fn first_events_are_looked_up_again_if_a_table_to_load_first_gets_rows_before_their_commit() {
+    let cluster = Cluster::new(1).await;
+    cluster.create("rows", 1).await;
+    let rows = text("rows").load_first();
+    let looked_up = Arc::new(Notify::new());
+    let notifier = Arc::clone(&looked_up);
+    // Only its stop commits.
+    let first = app().commit_every(minutes(60));
+    let events = first.stream(&text("in"));
+    let found = events.with_table(&first.table(&rows), move |_, row| {
+        notifier.notify_one();
+        Some(row.cloned().unwrap_or_else(|| "none".to_owned()))
+    });
+    found.to(&text("out"));
+    let instance = cluster.start(first).await;
+    cluster.send_to("in", "a", "event", at("09:00")).await;
+    in_time(looked_up.notified()).await;
+    cluster.send_to("rows", "a", "row", at("10:00")).await;
+    instance.stop().await.unwrap();
+
+    cluster.run(lookup(&text("in"), &rows)).await;
+    assert_eq!(cluster.shown("out").await, "a=row");
 }
 
 #[tokio::test]

@@ -83,7 +83,7 @@ pub(super) fn step(
 ) -> bool {
     let queues = Arc::clone(&machine.state().queues);
     let queue = queues.get(group).expect("no step drops a queue");
-    let standing = (moment.end, moment.now_ms);
+    let standing = (moment.end.0.saturating_sub(queue.next().0), moment.now_ms);
     let state = queues.describe(queue, config, standing, true, moment.max_entries);
     assert!(state.start_offset <= state.next_offset, "{state:?}");
     let supply = queues.supply(queue, config, moment.end, || moment.now_ms);

@@ -1,21 +1,27 @@
 //! Restores a point from the bucket alone, and compares that with what the clients know.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use highwater_backup::{Contents, Entry, Error, Objects, Records, Root, Seed};
 use highwater_consensus::GroupId;
 use highwater_controller::backup::KeptPoint;
-use highwater_partition::PointState;
 use highwater_partition::remote::Object;
+use highwater_partition::{PointState, RestoreGap};
+use highwater_proto::loss::LossCause;
 use highwater_storage::{Frame, FrameKind, NewFrame, Offset};
 
 use crate::bug::Bug;
 use crate::counts::Counter;
 use crate::ledger::Seen;
+use crate::node::TrueClock;
 use crate::plan::is_plain;
 use crate::transactions::{self, offsets_in, visible};
 use crate::violation::{Check, Checked, Violation, broken};
 use crate::world::World;
+
+/// The records that a restored partition is taken to get.
+const NEW_RECORDS: u64 = 100;
 
 /// What had been acknowledged when a point was begun.
 #[derive(Debug)]
@@ -27,6 +33,9 @@ pub(super) struct Due {
 /// A partition as readers would find it after a restore.
 struct Restored {
     state: PointState,
+    /// The offsets before the gap that the restore leaves.
+    offsets: Range<Offset>,
+    /// Their frames, without those of earlier gaps.
     frames: Vec<Frame>,
 }
 
@@ -55,7 +64,7 @@ impl World {
         }
         let in_point = |Violation { check, detail }| Violation {
             check: match check {
-                Check::PointsStay => check,
+                Check::PointsStay | Check::OffsetGivenOnce => check,
                 _ => Check::PointsRestore,
             },
             detail: format!("point {}: {detail}", point.id.number),
@@ -76,7 +85,7 @@ impl World {
                 Contents::Records(records) => records,
             };
             let (group, restored) = (entry.group, self.restored(&*bucket, entry, records)?);
-            let range = restored.state.offsets();
+            let range = restored.offsets;
             let highest = self.backups.log_starts.entry(group).or_default();
             *highest = range.start.max(*highest);
             let due = self.backups.due[&point.id.number].ends.get(&group);
@@ -107,7 +116,12 @@ impl World {
     ) -> Checked<Restored> {
         let (seed, mut sown_frames) = (Seed::of(Some(entry)), Vec::new());
         let mut next = seed.begins().offset;
-        let sowing = seed.sow(bucket, |frames| {
+        let gap = RestoreGap {
+            started_ms: TrueClock::of(&self.plan).at(self.now()),
+            cause: LossCause::ClusterRestore,
+        };
+        let gap = (self.bug != Some(Bug::RestoreReusesOffsets)).then_some(gap);
+        let sowing = seed.sow(bucket, gap, |frames| {
             for frame in frames {
                 sown_frames.push(placed(frame, next));
                 next = next.plus(frame.offset_count);
@@ -116,7 +130,7 @@ impl World {
         });
         let mut snapshot = sowing.map_err(lost)?.snapshot;
         if self.bug == Some(Bug::AbortedNotRebuilt) {
-            let restored = records.state.clone().restored(&[]);
+            let restored = records.state.clone().restored(&[], gap);
             snapshot = restored.map_or(snapshot, |it| it.snapshot);
         }
         let state = PointState::decode(records.state.term, &snapshot);
@@ -136,9 +150,19 @@ impl World {
             let detail = format!("group {} does not have all of {range:?}", entry.group.0);
             return broken(Check::NoAckedLoss, detail);
         }
-        let aborted = range.end.0 - records.state.offsets().end.0;
+        let next = range.end.0..range.end.0 + NEW_RECORDS;
+        self.ledger
+            .check_unused(entry.group, next, "a restored partition")?;
+        let losses = state.losses();
+        frames.retain(|frame| losses.next_used(frame.base_offset.0) == frame.base_offset.0);
+        let end = records.state.offsets().end.0;
+        let aborted = losses.records_in(end..range.end.0);
         self.counts.add(Counter::AbortedByRestore, aborted);
-        Ok(Restored { state, frames })
+        Ok(Restored {
+            offsets: range.start..Offset(end + aborted),
+            state,
+            frames,
+        })
     }
 
     fn check_records(&mut self, group: GroupId, records: &Records, frames: Vec<Frame>) -> Checked {
@@ -162,7 +186,7 @@ impl World {
 fn read_chunks(
     bucket: &dyn Objects,
     objects: &[Object],
-    offsets: &std::ops::Range<Offset>,
+    offsets: &Range<Offset>,
     frames: &mut Vec<Frame>,
 ) -> Result<(), Error> {
     for object in objects.iter().filter(|it| it.span.overlaps(offsets)) {

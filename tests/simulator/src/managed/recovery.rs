@@ -298,7 +298,8 @@ impl World {
                     format!("{id} lacks the log of {start:?}"),
                 );
             };
-            process.start_from(&placed, LogSource::UncleanRecovery(found));
+            let is_lossy = start.is_lossy && self.bug != Some(Bug::RecoveryReusesOffsets);
+            process.start_from(&placed, LogSource::UncleanRecovery { found, is_lossy });
             process
                 .agent
                 .reconciling

@@ -158,7 +158,7 @@ impl Feeder {
         if !is_due && report.is_none() && calls.is_empty() && self.closed.is_empty() {
             return Ok((None, Vec::new()));
         }
-        let standing = (moment.end, moment.now_ms);
+        let standing = (moment.end.0.saturating_sub(queue.next().0), moment.now_ms);
         let state = queues.describe(queue, config, standing, false, moment.max_entries);
         for (counter, is_reached) in [
             (Counter::DraftsWithBlocked, state.blocked > 0),

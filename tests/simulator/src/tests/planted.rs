@@ -73,6 +73,8 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::LateControlObeyed, Check::ControlsHold, 1),
     (Bug::LetterWithoutSequence, Check::DeadLetterOnce, 11),
     (Bug::LastStartForgotten, Check::StartIsSafe, 0),
+    (Bug::RecoveryReusesOffsets, Check::OffsetGivenOnce, 1),
+    (Bug::RestoreReusesOffsets, Check::OffsetGivenOnce, 0),
 ];
 
 #[test]

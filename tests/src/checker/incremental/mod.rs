@@ -11,8 +11,8 @@
 //! - `log`: the log itself, as runs. It also gives the app's results, and is compared with a second
 //!   reading before it is trimmed.
 //!
-//! A recovery gives up records and uses their offsets again. After it, only the log and the rounds
-//! that it cannot have touched are judged.
+//! A recovery gives up records. After it, only the log and the rounds that it cannot have touched
+//! are judged.
 
 mod groups;
 mod ledger;

@@ -105,7 +105,7 @@ async fn no_point_is_exact_while_evicted_records_are_lost() {
     site.until_evicted(5).await;
     let point = take_point(&site.admin).await;
     fs::remove_file(recorded(&bucket, &point).first().unwrap()).unwrap();
-    site.refuses(Restore::topic("t").named("copy"), "is not exact")
+    site.refuses(Restore::topic("t").named("copy"), "is inconsistent")
         .await;
 
     let after = site.admin.request_point().await.unwrap();

@@ -34,7 +34,7 @@ fn inspect_tells_an_eviction_from_a_trim_and_shows_the_objects_of_the_bucket() {
         broker.run(&["inspect", "--object", path]).unwrap()
     };
     let [fifth, sixth] = [5, 6].map(|offset: u64| object(&format!("/{offset:020}-")));
-    let root = format!("root of point {} of cluster ", point.number);
+    let root = format!("root of restore point {} of cluster ", point.number);
     for (bytes, words) in [
         (fifth.clone(), ".chunk: offsets 5 to 6, "),
         // As in a pack.
@@ -51,6 +51,6 @@ fn inspect_tells_an_eviction_from_a_trim_and_shows_the_objects_of_the_bucket() {
     for bytes in [damaged, fifth[100..].to_vec(), Vec::new()] {
         let inspected = inspect(&bytes);
         assert_eq!(inspected.status.code(), Some(1), "{inspected:?}");
-        assert!(inspected.stderr.contains("is damaged"), "{inspected:?}");
+        assert!(inspected.stderr.contains("is corrupt"), "{inspected:?}");
     }
 }

@@ -200,7 +200,7 @@ impl Giving {
                 warn!(
                     group = self.group.0,
                     %error,
-                    "frames for a replica that copies the log cannot be read"
+                    "frames for a replica copy cannot be read"
                 );
                 Err(Status::unavailable("the frames cannot be read here"))
             }
@@ -216,7 +216,7 @@ impl Giving {
             // The log was compacted, or lacks them. The other broker asks again.
             return Err(Status::unavailable("the frames are not here"));
         }
-        debug!(group = group.0, index = %begins, "a log copy skips to the new log start");
+        debug!(group = group.0, index = %begins, "a replica copy skips to the new log start");
         self.next = begins;
         Ok(Some((self.beginning(), self)))
     }

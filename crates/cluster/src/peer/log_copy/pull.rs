@@ -114,7 +114,7 @@ impl Pulls {
                     return;
                 }
                 (None, Ended::Done) => {
-                    info!(group, replica, "all frames of a log copy are here");
+                    info!(group, replica, "all frames of a replica copy are here");
                     return;
                 }
             };
@@ -213,7 +213,7 @@ impl Pulls {
             reads_bucket: self.peers.reads_bucket(),
         };
         let opened = tokio::time::timeout(SILENCE, client.seed(request)).await;
-        let opened = opened.map_err(|_| again("the source does not answer"))?;
+        let opened = opened.map_err(|_| again("the source does not respond"))?;
         Ok(opened.map_err(|status| ended_by(&status))?.into_inner())
     }
 
@@ -285,7 +285,7 @@ impl Pulls {
                 Ok(())
             }
             Ok(Err(error)) => Err(Ended::Never(error.to_string())),
-            Err(_) => Err(again("the shard does not answer")),
+            Err(_) => Err(again("the shard does not respond")),
         }
     }
 

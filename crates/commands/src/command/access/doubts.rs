@@ -37,7 +37,7 @@ impl Doubts {
         {
             if standing(admin, who).await == Some(Verdict::Administrator) {
                 notes.push(format!(
-                    "{who} is an administrator, whom no deny rule binds"
+                    "{who} is an administrator, so deny ACLs do not apply"
                 ));
             }
             notes.extend(of_topic_denials(admin, who, rules).await);

@@ -18,23 +18,27 @@ use crate::failure::Failure;
 
 /// Options of `explain`.
 #[derive(Debug, Args)]
-#[command(after_help = "The exit status is 3 if the answer is no.\n\
-    For records that do not move, see: highwater topic explain, highwater group explain")]
+#[command(after_help = "\
+The exit status is 3 if the operation is denied. To find out why records are not flowing, use \
+`highwater topic explain` or `highwater group explain`.
+
+Examples:
+  highwater explain billing write topic orders-eu")]
 pub(crate) struct Options {
-    /// A user's name
+    /// Name of the user
     #[arg(value_parser = words::principal)]
     principal: Principal,
     /// read, write, describe, create, delete, alter, describe-configs or alter-configs
     operation: Operation,
-    /// The type of the resource; txn is a transactional id
+    /// Type of the resource; txn is a transactional id
     #[arg(value_parser = words::resource_type())]
     resource: ResourceType,
-    /// Its name
+    /// Name of the resource
     name: Option<String>,
     /// The IP address that the client connects from
     #[arg(long, value_name = "ADDRESS")]
     from: Option<IpAddr>,
-    /// A group that the client's token names; may be repeated
+    /// A group that the client's token lists; may be repeated
     #[arg(long, value_name = "GROUP", value_parser = Principal::group)]
     member_of: Vec<Principal>,
 }
@@ -99,7 +103,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     if !answer.verdict.allows() {
         context.end_with(ExitStatus::Different);
         if !answer.is_enforced {
-            context.note("note: this broker does not enforce rules (auth.methods, auth.enforce)");
+            context.note("note: this broker does not enforce ACLs (auth.methods, auth.enforce)");
         }
     }
     Ok(())
@@ -114,7 +118,7 @@ async fn undescribable(admin: &Admin, login: &Login, resource: Resource<'_>) -> 
     let denial = answer.await.ok()?.rule;
     let denial = denial.filter(|rule| rule.effect == Effect::Deny)?;
     Some(format!(
-        "clients also need describe, which is refused by the rule: {denial}"
+        "clients also need describe, which is refused by the ACL: {denial}"
     ))
 }
 
@@ -160,13 +164,13 @@ fn text(
     match (answer.verdict, &answer.rule) {
         (Verdict::Administrator, _) => format!("yes: {who} is an administrator\n"),
         (Verdict::Blocked, _) => format!("no: {who} is blocked\n"),
-        (Verdict::Allowed, Some(rule)) => format!("yes, by the rule: {rule}\n"),
+        (Verdict::Allowed, Some(rule)) => format!("yes, by the ACL: {rule}\n"),
         (_, Some(rule)) => {
             let revoke = words::command("revoke", rule);
-            format!("no, by the rule: {rule}\n  to remove it: {revoke}\n")
+            format!("no, by the ACL: {rule}\n  to remove it: {revoke}\n")
         }
         (_, None) => {
-            let mut text = format!("no: no rule gives {who} {operation} on {resource}\n");
+            let mut text = format!("no: no ACL gives {who} {operation} on {resource}\n");
             for rule in &answer.closest {
                 let difference = match (
                     rule.covers(operation),

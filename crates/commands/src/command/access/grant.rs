@@ -18,25 +18,26 @@ const SHOWN_RULES: usize = 5;
 /// Options of both commands.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// A user's name, Group:NAME for a group that tokens name, or '*' for all users
+    /// A user name, Group:NAME for a group listed in tokens, or '*' for all users
     principal: String,
-    /// read, write, manage, all, or a single operation such as describe; several with commas
+    /// read, write, manage, all, or a single operation such as describe; separate several with
+    /// commas
     operation: String,
-    /// The type of the resource; txn is a transactional id
+    /// Type of the resource; txn is a transactional id
     #[arg(value_parser = words::resource_type())]
     resource: ResourceType,
-    /// Its name; 'orders-*' for a prefix, '*' for all
+    /// Name of the resource; 'orders-*' matches a prefix, and '*' matches all names
     name: Option<String>,
-    /// The rule denies, whatever other rules allow
+    /// Use a deny ACL, which overrides every ACL that allows access
     #[arg(long)]
     deny: bool,
-    /// Only for clients at this IP address or in this network, such as 10.0.0.0/8
+    /// Apply only to clients at this IP address or in this network, such as 10.0.0.0/8
     #[arg(long, value_name = "ADDRESS")]
     host: Option<String>,
     /// Treat a star at the end of the name literally, not as a wildcard
     #[arg(long)]
     literal: bool,
-    /// Show what would change
+    /// Show what would change without changing it
     #[arg(long)]
     dry_run: bool,
 }
@@ -130,7 +131,7 @@ pub(super) async fn revoke(options: Options, context: &CommandContext) -> Result
         && let Some(rule) = named.first()
     {
         context.note(&format!(
-            "note: there is no such rule; see: highwater rules {}",
+            "note: there is no such ACL; see: highwater rules {}",
             words::quoted(rule.principal.as_str())
         ));
     }
@@ -156,7 +157,7 @@ async fn still_allowed(admin: &Admin, revoked: &[Rule], removed: &[Rule]) -> Vec
     let (who, kind) = (&named.principal, named.resource_type);
     match doubts::standing(admin, who).await {
         Some(Verdict::Blocked) => return Vec::new(),
-        Some(_) => return vec![format!("{who} is an administrator, and needs no rule")],
+        Some(_) => return vec![format!("{who} is an administrator, and needs no ACL")],
         None => {}
     }
     let login = Login::of(who.clone());

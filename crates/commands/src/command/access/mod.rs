@@ -22,13 +22,22 @@ pub(crate) enum Command {
     /// Create, list, block and delete users, and change their passwords
     #[command(subcommand)]
     User(user::Command),
-    /// Allow a user to read, write or manage something
+    /// Add ACLs that allow a user to read, write or manage a resource
+    #[command(after_help = "\
+Examples:
+  # Allow billing to read all topics whose names start with orders-
+  highwater grant billing read topic 'orders-*'
+  # Allow billing to use its consumer group
+  highwater grant billing read group billing")]
     Grant(grant::Options),
-    /// Remove the access rules that the same grant added
+    /// Remove the ACLs that `grant` adds for the same arguments
+    #[command(after_help = "\
+Examples:
+  highwater revoke billing read topic 'orders-*'")]
     Revoke(grant::Options),
-    /// List access rules, or set them from a file
+    /// List ACLs, or set them from a file
     Rules(rules::Options),
-    /// Say whether a user may do something, and why
+    /// Check whether a user may perform an operation, and show why
     Explain(explain::Options),
     /// Limit the bytes, requests and connections of clients
     #[command(subcommand)]

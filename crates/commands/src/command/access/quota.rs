@@ -19,7 +19,15 @@ const EACH: &str = "*";
 /// The commands about quotas.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Set limits, which each broker enforces by itself; `none` removes one
+    /// Set limits, which each broker enforces separately; the value `none` removes a limit
+    #[command(after_help = "\
+Examples:
+  # Limit one user
+  highwater quota set billing --produce 10MiB/s --consume 50MiB/s
+  # Set a default for all other users
+  highwater quota set '*' --requests 500/s
+  # Remove one limit
+  highwater quota set billing --produce none")]
     Set {
         #[command(flatten)]
         entity: Entity,
@@ -27,12 +35,18 @@ pub(crate) enum Command {
         limits: Limits,
     },
     /// List the quotas
+    #[command(after_help = "\
+Examples:
+  highwater quota list")]
     List {
-        /// Only those that name this user or the default user
+        /// List only the quotas of this user and of the default user
         #[arg(value_name = "USER", value_parser = words::user_name)]
         name: Option<String>,
     },
     /// Remove all limits of a user, a client id or an address
+    #[command(after_help = "\
+Examples:
+  highwater quota delete billing")]
     Delete(Entity),
 }
 
@@ -40,13 +54,13 @@ pub(crate) enum Command {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Entity {
-    /// The user; '*' for each one without a quota of its own
+    /// Name of the user; '*' for every user without a quota of their own
     #[arg(value_name = "USER", value_parser = words::user_name)]
     name: Option<String>,
-    /// The client id, or '*'
+    /// Client id; '*' for the default of all client ids
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     client_id: Option<String>,
-    /// The IP address, or '*'; for --connection-rate
+    /// IP address for --connection-rate; '*' for the default of all addresses
     #[arg(long, value_name = "ADDRESS", value_parser = NonEmptyStringValueParser::new())]
     #[arg(conflicts_with_all = ["name", "client_id"])]
     ip: Option<String>,
@@ -56,22 +70,22 @@ pub(crate) struct Entity {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub(crate) struct Limits {
-    /// Bytes produced, such as 10MiB/s
+    /// Bytes produced per second, such as 10MiB/s
     #[arg(long, value_name = "RATE", value_parser = setting)]
     produce: Option<Setting>,
-    /// Bytes consumed
+    /// Bytes consumed per second
     #[arg(long, value_name = "RATE", value_parser = setting)]
     consume: Option<Setting>,
-    /// Requests, such as 500/s
+    /// Requests per second, such as 500/s
     #[arg(long, value_name = "RATE", value_parser = setting)]
     requests: Option<Setting>,
-    /// Partitions created or deleted
+    /// Partitions created or deleted per second
     #[arg(long, value_name = "RATE", value_parser = setting)]
     mutations: Option<Setting>,
-    /// Connections that are open at once
+    /// Connections that may be open at the same time
     #[arg(long, value_name = "COUNT", value_parser = setting)]
     connections: Option<Setting>,
-    /// New connections from the address of --ip
+    /// New connections per second from the address given with --ip
     #[arg(long, value_name = "RATE", value_parser = setting)]
     connection_rate: Option<Setting>,
 }

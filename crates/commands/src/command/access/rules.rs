@@ -23,6 +23,10 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// Options of `rules`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater rules
+  highwater rules billing")]
 pub(crate) struct Options {
     #[command(subcommand)]
     command: Option<Command>,
@@ -32,16 +36,24 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List access rules
+    /// List ACLs
+    #[command(after_help = "\
+Examples:
+  highwater rules list --topic orders")]
     List(Selection),
-    /// Replace the rules of every principal that a file names, in one step
+    /// Atomically replace the ACLs of every principal that appears in a file
+    #[command(after_help = "\
+Examples:
+  # Export the ACLs, and preview the changes after editing the file
+  highwater rules --format json > rules.json
+  highwater rules apply rules.json --dry-run")]
     Apply {
-        /// A list of rules in YAML, or in JSON as `rules --format json` prints it; - for stdin
+        /// A list of ACLs in YAML, or in JSON as printed by `rules --format json`; - for stdin
         file: PathBuf,
-        /// Also remove the rules of all principals that the file does not name
+        /// Also remove the ACLs of all principals that are not in the file
         #[arg(long)]
         prune: bool,
-        /// Show what would change
+        /// Show what would change without changing it
         #[arg(long)]
         dry_run: bool,
     },
@@ -49,13 +61,13 @@ enum Command {
 
 #[derive(Debug, Args, Default, PartialEq)]
 struct Selection {
-    /// Only the rules of this user, or of Group:NAME
+    /// List only the ACLs of this user, or of Group:NAME
     #[arg(value_parser = words::principal)]
     principal: Option<Principal>,
-    /// Only the rules that apply to this topic
+    /// List only the ACLs that apply to this topic
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
-    /// Only the rules that apply to this consumer group
+    /// List only the ACLs that apply to this consumer group
     #[arg(long, value_name = "NAME", conflicts_with = "topic")]
     group: Option<String>,
 }
@@ -65,7 +77,7 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
     match options.command {
         None => list(options.selection, context).await,
         Some(_) if options.selection != Selection::default() => Err(Failure::misuse(
-            "cannot select rules",
+            "cannot select ACLs",
             "a filter cannot come before a subcommand",
         )),
         Some(Command::List(selection)) => list(selection, context).await,
@@ -83,11 +95,11 @@ async fn apply(
     dry_run: bool,
     context: &CommandContext,
 ) -> Result<(), Failure> {
-    const WHAT: &str = "cannot apply the rules";
+    const WHAT: &str = "cannot apply the ACLs";
     let rules = read(file)?;
     if prune && rules.is_empty() {
-        let why = "the file has no rules, so --prune would remove all rules";
-        return Err(Failure::new(WHAT, why).remedy("to remove a rule: highwater revoke --help"));
+        let why = "the file has no ACLs, so --prune would remove all ACLs";
+        return Err(Failure::new(WHAT, why).remedy("to remove an ACL: highwater revoke --help"));
     }
     let admin = context.connect(WHAT).await?.admin();
     let named: BTreeSet<_> = rules
@@ -131,7 +143,7 @@ async fn note_other_principals(
         list = format!("{list} and {} more", others.len() - MAX_LISTED);
     }
     context.note(&format!(
-        "principals that are not in the file keep their rules: {list}; to remove those: --prune"
+        "principals that are not in the file keep their ACLs: {list}; to remove those: --prune"
     ));
 }
 
@@ -178,10 +190,10 @@ pub(super) fn print(
     let parts: Vec<_> = parts
         .iter()
         .filter(|(rules, _)| !rules.is_empty())
-        .map(|(rules, verb)| format!("{} {tense}{verb}", counted(rules.len() as u64, "rule")))
+        .map(|(rules, verb)| format!("{} {tense}{verb}", counted(rules.len() as u64, "ACL")))
         .collect();
     let summary = if parts.is_empty() {
-        "rules unchanged".to_owned()
+        "ACLs unchanged".to_owned()
     } else {
         parts.join(", ")
     };
@@ -232,7 +244,7 @@ async fn list(selection: Selection, context: &CommandContext) -> Result<(), Fail
         applies_to,
         ..RuleFilter::default()
     };
-    let rules = ask(context, "cannot list the rules", async |admin| {
+    let rules = ask(context, "cannot list the ACLs", async |admin| {
         admin.rules(&filter).await
     })
     .await?;
@@ -267,14 +279,14 @@ fn read(path: &Path) -> Result<Vec<Rule>, Failure> {
     let what = format!("cannot use {}", file.name);
     let texts: Vec<RuleText> = serde_saphyr::from_str(&file.text).map_err(|error| {
         Failure::new(&what, error.without_snippet()).remedy(
-            "write each rule as: - {principal: ada, operation: read, resource: topic, name: a}",
+            "write each ACL as: - {principal: ada, operation: read, resource: topic, name: a}",
         )
     })?;
     let mut add = Vec::new();
     for (number, text) in (1..).zip(&texts) {
         add.extend(
             text.rules()
-                .map_err(|error| Failure::new(&what, format!("rule {number}: {error}")))?,
+                .map_err(|error| Failure::new(&what, format!("ACL {number}: {error}")))?,
         );
     }
     Ok(add)

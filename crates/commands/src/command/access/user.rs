@@ -20,12 +20,25 @@ use crate::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create a user
+    #[command(after_help = "\
+Examples:
+  highwater user create billing --generate
+  highwater user create ada --admin --new-password-file ada.password")]
     Create(Create),
     /// List the users
+    #[command(after_help = "\
+Examples:
+  highwater user list")]
     List,
-    /// Set a new password; the old one stops working at once
+    /// Set a new password; the old password stops working immediately
+    #[command(after_help = "\
+Examples:
+  highwater user passwd billing --new-password-file billing.password")]
     Passwd(NewPassword),
-    /// Set a new password; the old one keeps working for a while
+    /// Set a new password; the old password keeps working for a grace period
+    #[command(after_help = "\
+Examples:
+  highwater user rotate billing --generate --grace 7d")]
     Rotate {
         #[command(flatten)]
         new: NewPassword,
@@ -33,15 +46,30 @@ pub(crate) enum Command {
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = grace)]
         grace: Duration,
     },
-    /// Refuse a user, whatever its credential, and end its connections
+    /// Reject all credentials of a user, and close the user's connections
+    #[command(after_help = "\
+Examples:
+  highwater user block billing")]
     Block(Named),
-    /// Let a blocked user in again
+    /// Allow a blocked user to authenticate again
+    #[command(after_help = "\
+Examples:
+  highwater user unblock billing")]
     Unblock(Named),
     /// Make a user an administrator
+    #[command(after_help = "\
+Examples:
+  highwater user promote ada")]
     Promote(Named),
     /// Make an administrator an ordinary user
+    #[command(after_help = "\
+Examples:
+  highwater user demote ada")]
     Demote(Named),
-    /// Delete a user and its access rules
+    /// Delete a user and the user's ACLs
+    #[command(after_help = "\
+Examples:
+  highwater user delete billing")]
     Delete {
         #[command(flatten)]
         named: Named,
@@ -53,7 +81,7 @@ pub(crate) enum Command {
 /// The user that a command is about.
 #[derive(Debug, Args)]
 pub(crate) struct Named {
-    /// The user's name
+    /// Name of the user
     #[arg(value_parser = words::user_name)]
     name: String,
 }
@@ -72,10 +100,10 @@ pub(crate) struct NewPassword {
 pub(crate) struct Create {
     #[command(flatten)]
     new: NewPassword,
-    /// The user may do everything
+    /// Make the user an administrator, who has all permissions
     #[arg(long)]
     admin: bool,
-    /// The user logs in with a certificate or token only
+    /// Set no password; the user authenticates with a certificate or token
     #[arg(long, conflicts_with = "new_password")]
     no_password: bool,
 }
@@ -103,7 +131,7 @@ pub(super) async fn run(command: Command, context: &CommandContext) -> Result<()
         Command::Promote(named) => (named, UserAction::SetAdmin(true), "promoted"),
         Command::Demote(named) => (named, UserAction::SetAdmin(false), "demoted"),
         Command::Delete { named, consent } => {
-            let question = format!("Delete user {} and its access rules?", named.name);
+            let question = format!("Delete user {} and its ACLs?", named.name);
             consent.ask("cannot delete the user", &question)?;
             (named, UserAction::Delete, "deleted")
         }

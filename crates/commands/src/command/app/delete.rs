@@ -14,6 +14,9 @@ use crate::failure::Failure;
 
 /// Options of `highwater app delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater app delete word-count")]
 pub(crate) struct Options {
     /// Name of the app
     app: String,

@@ -9,12 +9,17 @@ use highwater_terminal::{Summary, Table, human_bytes, visible};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::losses::Dependencies;
 use super::stored::StoredApp;
 use crate::context::CommandContext;
+use crate::explain::explain;
 use crate::failure::Failure;
 
 /// Options of `highwater app describe`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater app describe word-count")]
 pub(crate) struct Options {
     /// Name of the app
     app: String,
@@ -42,7 +47,9 @@ pub(super) async fn run(options: Options, context: &CommandContext) -> Result<()
                    again",
         );
     }
-    if let Some(cause) = app.halt() {
+    let dependencies = Dependencies::read(&client.admin(), &app.name, &plan).await;
+    let dependencies = dependencies.map_err(|error| explain(&what, &error))?;
+    if let Some(cause) = dependencies.halt(&app, &plan) {
         context.note(&format!(
             "the app is halted because {}. Run `app reset` or `app restore`, or `app resume` to \
              keep its state",

@@ -7,6 +7,7 @@ mod held_events;
 mod ledger;
 mod letter;
 mod list;
+mod losses;
 mod replay;
 mod rescale;
 mod reset;
@@ -31,34 +32,45 @@ use crate::failure::Failure;
 /// The commands about programs built on `highwater-streams`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List the apps
+    /// List the stream processing apps
+    #[command(after_help = "\
+Examples:
+  highwater app list")]
     List,
-    /// Show an app's stages and tasks, and what holds its time back
+    /// Show an app's stages and tasks, and what holds back its watermark
     Describe(describe::Options),
     /// Discard the state of a stopped app, and set where it resumes reading
     Reset(reset::Options),
-    /// Save the state and the offsets of a stopped app in a file
+    /// Save the state and offsets of a stopped app to a file
     Savepoint(savepoint::Options),
-    /// Set a stopped app back to a savepoint, with another number of tasks if you like
+    /// Restore a stopped app from a savepoint, optionally with a different number of tasks
     Restore(restore::Options),
-    /// Let an app start again that has halted because its state may be wrong
+    /// Allow an app to start again after it halted because its state may be wrong
     Resume(resume::Options),
-    /// Show the events that came too late
+    /// Show the events that arrived after their window had closed
+    #[command(after_help = "\
+Examples:
+  highwater app late word-count -n 10")]
     Late(set_aside::Options),
-    /// Show the records that could not be processed, or retry them
+    /// List or replay the dead letters of an app: records that it could not process
+    #[command(after_help = "\
+Examples:
+  highwater app dead word-count
+  # Retry the records after fixing the app
+  highwater app dead word-count --replay")]
     Dead {
         #[command(flatten)]
         options: set_aside::Options,
 
-        /// Give each record once to the outputs and operators that have missed it. A record that
-        /// could overwrite a newer row, or be processed twice, is skipped
+        /// Deliver each dead letter once to the outputs and operators that missed it. A record is
+        /// skipped if it could overwrite a newer row or be processed twice
         #[arg(long, conflicts_with = "count")]
         replay: bool,
 
         #[command(flatten)]
         replay_options: replay::Options,
     },
-    /// Delete what a stopped app keeps, but not its inputs and outputs
+    /// Delete the state of a stopped app, but not its input and output topics
     Delete(delete::Options),
 }
 

@@ -36,8 +36,8 @@ const RETRY_SEGMENT_BYTES: u64 = 16 << 20;
 #[derive(Debug, Args)]
 #[group(id = "replay_options")]
 pub(crate) struct Options {
-    /// What to do with a record that its input no longer has, or that differs from the record
-    /// there [default: send]
+    /// What to do with a dead letter whose original is no longer in the input topic, or differs
+    /// from it [default: send]
     #[arg(long, value_name = "ACTION", requires = "replay")]
     unverified: Option<Unverified>,
 

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 
 use super::app_topics::existing_topics;
 use super::ledger::{Ledger, REWINDS_KEY};
+use super::losses::Dependencies;
 use super::stored::{StoredApp, or_no_group};
 use super::warnings::Warnings;
 use crate::confirm::Consent;
@@ -24,14 +25,20 @@ use crate::positions::{self, Position};
 
 /// Options of `highwater app reset`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Results that the app has written stay. If the command fails, run it again."
-)]
+#[command(after_help = "\
+Results that the app has already written are not removed. If the command fails, run it again.
+
+Examples:
+  # Process all input again
+  highwater app reset word-count --to earliest
+  # Process the last day again
+  highwater app reset word-count --to @-1d")]
 pub(crate) struct Options {
     /// Name of the app
     app: String,
 
-    /// Where to resume in each input: earliest, latest or @TIME. Tables are read from their start
+    /// Where to resume in each input: earliest, latest, -N (records before the end) or @TIME.
+    /// Tables are read from their start
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
     #[arg(add = offset_spec::completer())]
@@ -54,7 +61,7 @@ struct Change {
     app: StoredApp,
     starts: Vec<Start>,
     /// What the plan topic holds afterwards.
-    left: [(&'static str, Value); 2],
+    left: Vec<(String, Value)>,
 }
 
 pub(super) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
@@ -139,8 +146,23 @@ async fn prepare(
     let ledger = Ledger::without_progress(&admin, &app).await;
     let ledger = ledger.map_err(|error| explain(what, &error))?;
     let rewinds = ledger.after_reset(&app, reread, &recreated, has_events);
-    let left = [(INPUTS_KEY, json!(kept)), (REWINDS_KEY, json!(rewinds))];
+    let left = left_records(&admin, &app, &kept, json!(rewinds)).await;
+    let left = left.map_err(|error| explain(what, &error))?;
     Ok(Change { app, starts, left })
+}
+
+/// What the plan topic holds after a reset. That topic stays, so its losses must be accepted.
+async fn left_records(
+    admin: &Admin,
+    app: &StoredApp,
+    inputs: &[Input],
+    rewinds: Value,
+) -> Result<Vec<(String, Value)>, Error> {
+    let dependencies = Dependencies::read(admin, &app.name, &Plan::default()).await?;
+    let mut left = dependencies.acceptance();
+    left.push((INPUTS_KEY.to_owned(), json!(inputs)));
+    left.push((REWINDS_KEY.to_owned(), rewinds));
+    Ok(left)
 }
 
 /// Says nothing to a user without permission on the replay group, which a reset does not need.
@@ -207,7 +229,7 @@ async fn reset(
     client: &Client,
     app: &mut StoredApp,
     starts: &[Start],
-    left: &[(&str, Value)],
+    left: &[(String, Value)],
 ) -> Result<(), Error> {
     let admin = client.admin().override_owner();
     let producer = client.producer().override_owner().build()?;
@@ -239,12 +261,30 @@ pub(super) async fn write_plan(
     sending.await?.await.map(drop)
 }
 
+/// Sets keys of the plan topic.
+pub(super) async fn write_records(
+    producer: &Producer,
+    app: &str,
+    records: &[(String, Value)],
+) -> Result<(), Error> {
+    let topic = topics::plan(app);
+    for (key, value) in records {
+        let json = value.to_string();
+        drop(
+            producer
+                .send(Record::to(&topic).key(key).value(&json))
+                .await?,
+        );
+    }
+    producer.flush().await
+}
+
 /// Deletes the topics with an app's state, and leaves only `left` in its plan topic.
 pub(super) async fn discard_state(
     client: &Client,
     producer: &Producer,
     app: &mut StoredApp,
-    left: &[(&str, Value)],
+    left: &[(String, Value)],
 ) -> Result<(), Error> {
     let admin = client.admin().override_owner();
     app.refresh_retry_topics(&admin).await?;
@@ -257,15 +297,8 @@ pub(super) async fn discard_state(
         admin.delete_topic(&topic.name, Some(topic.id)).await?;
     }
     let plan = topics::plan(&app.name);
-    for (key, value) in left {
-        let value = value.to_string();
-        drop(
-            producer
-                .send(Record::to(&plan).key(*key).value(&value))
-                .await?,
-        );
-    }
-    let is_left = |key: &str| left.iter().any(|(left, _)| *left == key);
+    write_records(producer, &app.name, left).await?;
+    let is_left = |key: &str| left.iter().any(|(left, _)| left == key);
     for key in app.records.keys().filter(|key| !is_left(key)) {
         drop(producer.send(Record::to(&plan).key(key)).await?);
     }

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 
 use super::app_topics::existing_topics;
 use super::ledger::{Ledger, REWINDS_KEY};
+use super::losses::Dependencies;
 use super::rescale::Rescaling;
-use super::reset::{discard_state, warn_of_copies, write_plan};
+use super::reset::{discard_state, warn_of_copies, write_plan, write_records};
 use super::savepoint_file::{Head, Reader, SavedRecord, SavedTopic};
 use super::stored::{StoredApp, or_no_group};
 use super::warnings::Warnings;
@@ -36,15 +37,19 @@ const TIME_SET_BACK: &str = "note: the tasks had different watermarks, and all g
 
 /// Options of `highwater app restore`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Results that the app has written stay, and those after the savepoint are \
-                        written again. If the command fails, run it again."
-)]
+#[command(after_help = "\
+Results that the app has already written are not removed, so results after the savepoint are \
+written again. If the command fails, run it again.
+
+Examples:
+  highwater app restore word-count word-count.savepoint
+  # Change the number of tasks
+  highwater app restore word-count word-count.savepoint --tasks 8")]
 pub(crate) struct Options {
     /// Name of the app
     app: String,
 
-    /// A file that `app savepoint` has written
+    /// A file written by `app savepoint`
     file: PathBuf,
 
     /// Spread the state of each stage over this many tasks
@@ -257,7 +262,10 @@ async fn check_inputs(
             let saved = saved.find(|it| it.topic == *name && it.partition == partition);
             let unsaved = input.start(partition).unwrap_or(held.start);
             let offset = saved.map_or(unsaved, |saved| saved.offset);
-            if !(held.start..=held.end).contains(&offset) {
+            // The offsets that a loss has skipped had no records to delete.
+            let losses = admin.losses(name, partition).await;
+            let losses = losses.map_err(|error| explain(what, &error))?;
+            if losses.records_in(offset..held.start) > 0 || offset > held.end {
                 let place = format!("{name}/{partition}");
                 return Err(refusal(format!("{place} no longer has offset {offset}")));
             }
@@ -311,7 +319,10 @@ async fn clear(
     or_no_group(admin.delete_group(&head.app).await)?;
     if let Some(app) = app {
         let rewinds = restore_ledger(&admin, app, head, inputs).await?;
-        let left = [(PLAN_KEY, json!(unfinished)), (REWINDS_KEY, rewinds)];
+        let left = [
+            (PLAN_KEY.to_owned(), json!(unfinished)),
+            (REWINDS_KEY.to_owned(), rewinds),
+        ];
         discard_state(client, producer, app, &left).await?;
     }
     for topic in others {
@@ -395,5 +406,8 @@ async fn finish(client: &Client, producer: &Producer, head: &Head) -> Result<(),
             .set_group_commits(&head.app, &offsets)
             .await?;
     }
+    // The app writes the results after the savepoint again.
+    let dependencies = Dependencies::read(&client.admin(), &head.app, &head.plan).await?;
+    write_records(producer, &head.app, &dependencies.acceptance()).await?;
     write_plan(producer, &head.app, &head.plan).await
 }

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::app_topics::{existing_topics, is_retry_topic, step_topics};
 use super::ledger::Ledger;
+use super::losses::Dependencies;
 use super::savepoint_file::{Binary, Head, SavedOffset, SavedRecord, SavedTopic, Writer};
 use super::stored::{StoredApp, or_no_group};
 use crate::context::CommandContext;
@@ -22,6 +23,9 @@ use crate::interrupts::Interrupts;
 
 /// Options of `highwater app savepoint`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater app savepoint word-count word-count.savepoint")]
 pub(crate) struct Options {
     /// Name of the app
     app: String,
@@ -59,7 +63,7 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
     }
     let client = context.connect(&what).await?;
     let mut app = StoredApp::get_stopped(context, &client, &options.app, &what).await?;
-    let plan = plan_to_save(&app, &what)?;
+    let plan = plan_to_save(&client, &app, &what).await?;
     let commits = async || or_no_group(client.admin().commits(&options.app).await).map_err(failure);
     let before = commits().await?;
     let existing = existing_topics(&client.admin(), &plan).await;
@@ -112,13 +116,15 @@ async fn save(options: Options, context: &CommandContext) -> Result<(), Failure>
 }
 
 /// The app's plan, if the app is in a state that can be saved.
-fn plan_to_save(app: &StoredApp, what: &str) -> Result<Plan, Failure> {
-    if app.halt().is_some() {
+async fn plan_to_save(client: &Client, app: &StoredApp, what: &str) -> Result<Plan, Failure> {
+    let plan = app.plan(what)?;
+    let dependencies = Dependencies::read(&client.admin(), &app.name, &plan).await;
+    let dependencies = dependencies.map_err(|error| explain(what, &error))?;
+    if dependencies.halt(app, &plan).is_some() {
         let why = "it is halted, because its state may be wrong";
         let remedy = format!("to keep that state: highwater app resume {}", app.name);
         return Err(Failure::new(what, why).remedy(remedy));
     }
-    let plan = app.plan(what)?;
     if !(1..=VERSION).contains(&plan.version) {
         let why = match plan.version {
             _ if app.is_unfinished() => "`app reset` or `app restore` has not finished",

@@ -198,5 +198,5 @@ impl Reader {
 }
 
 fn damaged(cause: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("it is damaged: {cause}"))
+    io::Error::other(format!("it is corrupt: {cause}"))
 }

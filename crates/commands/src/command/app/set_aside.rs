@@ -23,7 +23,7 @@ pub(crate) struct Options {
     /// Name of the app
     pub(super) app: String,
 
-    /// Show only this many, the most recent
+    /// Show only the most recent N records
     #[arg(short = 'n', long, value_name = "N", default_value_t = 100)]
     count: usize,
 }

@@ -103,8 +103,8 @@ impl StoredApp {
         })
     }
 
-    /// Why its state may be wrong, if it is halted for that.
-    pub(super) fn halt(&self) -> Option<&str> {
+    /// Why its state may be wrong, if an instance or a command has halted it for that.
+    pub(super) fn stored_halt(&self) -> Option<&str> {
         self.records.get(HALT_KEY)?.as_str()
     }
 

@@ -16,19 +16,24 @@ const WHAT: &str = "cannot balance the cluster";
 /// Options of `highwater cluster balance`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A cluster balances itself unless that is paused; `cluster info` tells. This command does it at once,
-and ends when the cluster is balanced. Producers and consumers continue meanwhile. After Ctrl-C or
---pause, the moves under way finish. To undo those: highwater cluster cancel --all")]
+The cluster balances itself unless balancing is paused, which `cluster info` shows. This command \
+balances it now, and exits when the cluster is balanced. Producers and consumers keep working. \
+After Ctrl-C or --pause, reassignments in progress still finish; `highwater cluster cancel --all` \
+cancels them.
+
+Examples:
+  highwater cluster balance --dry-run
+  highwater cluster balance")]
 pub(crate) struct Options {
-    /// Show what would move, and move nothing
+    /// Show the planned reassignments without starting them
     #[arg(long)]
     dry_run: bool,
 
-    /// Keep the cluster from moving replicas by itself
+    /// Pause automatic balancing
     #[arg(long, conflicts_with_all = ["dry_run", "resume"])]
     pause: bool,
 
-    /// Let the cluster balance itself and replace dead brokers
+    /// Resume automatic balancing and the replacement of dead brokers
     #[arg(long, conflicts_with = "dry_run")]
     resume: bool,
 

@@ -42,7 +42,7 @@ fn text(brokers: &[Broker]) -> String {
             &broker.address,
             &broker.rack.as_deref().unwrap_or_default(),
             &state_text(broker),
-            &broker.health.unwrap_or("no answer"),
+            &broker.health.unwrap_or("no response"),
             &bytes(broker.log_bytes),
             &bytes(broker.free_bytes),
             &match broker.voter {

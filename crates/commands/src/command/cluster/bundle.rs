@@ -34,11 +34,13 @@ const AT_ONCE: usize = 16;
 /// Options of `highwater cluster bundle`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The file is JSON. It has no passwords, keys or records, but it names hosts, users, topics and \
-        groups.
-Whatever cannot be collected is left out, and listed under \"missing\".")]
+The file is JSON. It contains no passwords, keys or records, but it does contain the names of \
+hosts, users, topics and groups. Anything that cannot be collected is listed under \"missing\".
+
+Examples:
+  highwater cluster bundle incident.json")]
 pub(crate) struct Options {
-    /// The file, which must not exist; by default highwater-bundle-TIME.json
+    /// File to write, which must not exist yet [default: highwater-bundle-TIME.json]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }
@@ -141,7 +143,10 @@ impl Collector<'_> {
         asking: impl Future<Output = Result<T, impl Display>>,
     ) -> Option<T> {
         let answer = timeout_at(self.deadline, asking).await;
-        self.keep(part, self.keep(part, answer.or(Err("no answer in time")))?)
+        self.keep(
+            part,
+            self.keep(part, answer.or(Err("no response in time")))?,
+        )
     }
 
     /// What only the broker itself knows.
@@ -174,7 +179,7 @@ impl Collector<'_> {
         let answers: Vec<_> = in_time.collect().await;
         let late = topology.topics.len() - answers.len();
         if late > 0 {
-            let note = format!("{late} of the topics: no answer in time");
+            let note = format!("{late} of the topics: no response in time");
             self.missing.borrow_mut().push(note);
         }
         let mut topics = Vec::from_iter(answers.into_iter().flatten());

@@ -14,23 +14,26 @@ use crate::topic_names;
 /// Options of `highwater cluster cancel`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+A reassignment that is almost complete is finished instead of cancelled.
+
 Examples:
-  highwater cluster cancel flights 3      partition 3 stays where it is
-  highwater cluster cancel flights        every partition of the topic does
-  highwater cluster cancel --all          every partition does
-  highwater cluster cancel --broker 2     broker 2 is not decommissioned
-A move that is almost complete is finished instead.")]
+  # Cancel the reassignment of one partition, of one topic, or of all topics
+  highwater cluster cancel flights 3
+  highwater cluster cancel flights
+  highwater cluster cancel --all
+  # Cancel the decommissioning of broker 2
+  highwater cluster cancel --broker 2")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     #[arg(required_unless_present_any = ["all", "broker"], conflicts_with_all = ["all", "broker"])]
     topic: Option<String>,
 
-    /// Number of the partition [default: all of the topic]
+    /// Number of the partition [default: all partitions of the topic]
     #[arg(value_name = "PARTITION", value_parser = parse_partition)]
     partition: Option<u32>,
 
-    /// Undo every move that is under way
+    /// Cancel every reassignment in progress
     #[arg(long, conflicts_with = "broker")]
     all: bool,
 
@@ -38,7 +41,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "BROKER")]
     broker: Option<u32>,
 
-    /// Wait until it is undone
+    /// Wait until the cancellation is complete
     #[arg(long)]
     wait: bool,
 }

@@ -22,20 +22,27 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// The commands about the brokers' configuration.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the values in force, where each comes from, and when a change acts
-    Get(Selection),
-    /// Set keys that act at once for all brokers, in place of their own values
+    /// Show the effective values, their sources, and when a change takes effect
     #[command(after_help = "\
-Example:
+Examples:
+  highwater cluster config get
+  highwater cluster config get log.level scrub")]
+    Get(Selection),
+    /// Set dynamic keys for all brokers, overriding each broker's own configuration
+    #[command(after_help = "\
+Examples:
   highwater cluster config set log.level=debug cluster.moves_at_once=8")]
     Set {
-        /// The keys with their values
+        /// Keys and their new values
         #[arg(value_name = "KEY=VALUE", value_parser = parse_assignment, required = true)]
         values: Vec<(String, String)>,
     },
-    /// Leave keys to each broker's own configuration again
+    /// Remove cluster-wide values, so that each broker uses its own configuration again
+    #[command(after_help = "\
+Examples:
+  highwater cluster config unset log.level")]
     Unset {
-        /// The keys
+        /// Keys to unset
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
     },
@@ -44,7 +51,7 @@ Example:
 /// Which keys to show.
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
-    /// Keys or sections, such as log.level or scrub; by default those that are set or act at once
+    /// Keys or sections, such as log.level or scrub [default: the keys that are set or dynamic]
     #[arg(value_name = "KEY")]
     keys: Vec<String>,
 

@@ -21,30 +21,34 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time without progress after which the wait is explained.
 const STANDSTILL: Duration = Duration::from_secs(10);
 const WHAT_MOVES_NEED: &str = "\
-    A replica needs a leader, and another broker that is up and has room; it waits for one that is \
-    down if that keeps its racks apart. Without replicas, the broker still stays while one that is \
-    down has not heard of a change of the controller's voters. Start or decommission the brokers \
-    that are down. See: highwater cluster health";
+    A replica needs a leader, and another broker that is up and has free space; it waits for one \
+    that is down if that keeps its racks apart. Without replicas, the broker still stays while \
+    one that is down has not heard of a change of the controller's voters. Start or decommission \
+    the brokers that are down. See: highwater cluster health";
 
 /// Options of `highwater cluster decommission`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Its replicas move to other brokers, a few at a time, while producers and consumers continue; then \
-        it is removed. It may be
-up or down. Stop it when `highwater cluster brokers` no longer lists it; its data directory can \
-        then be deleted.
-To see the progress: highwater cluster moves. To undo it: highwater cluster cancel --broker \
-        BROKER")]
+The broker may be up or down. Its replicas move to other brokers a few at a time, while producers \
+and consumers keep working. When `highwater cluster brokers` no longer lists the broker, you can \
+stop it and delete its data directory.
+
+Follow the progress with `highwater cluster moves`, or cancel with `highwater cluster cancel \
+--broker BROKER`.
+
+Examples:
+  highwater cluster decommission 4 --dry-run
+  highwater cluster decommission 4 --wait")]
 pub(crate) struct Options {
-    /// The broker
+    /// Id of the broker
     #[arg(value_name = "BROKER")]
     broker: u32,
 
-    /// Show what would move, and move nothing
+    /// Show the planned reassignments without starting them
     #[arg(long)]
     dry_run: bool,
 
-    /// Wait until it is removed
+    /// Wait until the broker is removed
     #[arg(long)]
     wait: bool,
 

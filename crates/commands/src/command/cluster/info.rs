@@ -35,7 +35,7 @@ fn text(info: &Info, obstacle: Option<(u32, &str)>) -> String {
         false => format!("{}, {} of them up", info.brokers, info.brokers_up),
     };
     let downgrade = match info.feature_level {
-        0 => "unknown: no broker answered".to_owned(),
+        0 => "unknown: no broker responded".to_owned(),
         _ if info.can_downgrade => "possible, to the previous release".to_owned(),
         level => format!("not to a version without feature level {level}"),
     };

@@ -24,10 +24,12 @@ const ADMIN_PASSWORD: &str = "admin/password";
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater cluster init secure                                  one broker, on this machine
-  highwater cluster init secure --broker 1@b1,2@b2,3@b3          three machines")]
+  # One broker on this machine
+  highwater cluster init secure
+  # Three brokers on the hosts b1, b2 and b3
+  highwater cluster init secure --broker 1@b1,2@b2,3@b3")]
 pub(crate) struct Options {
-    /// Where to write the files; nothing is overwritten
+    /// Directory to write the files to; existing files are never overwritten
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
 

@@ -13,12 +13,17 @@ use crate::failure::Failure;
 /// The commands about maintenance.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Have a broker hand over all that it leads, and wait until it has
+    /// Move all leadership off a broker, and wait for the handover
     #[command(after_help = "\
-Its replicas stay in sync, and the maintenance lasts over restarts; `cluster brokers` shows it.
-Before you stop the broker: highwater cluster may-stop BROKER --wait")]
+The broker's replicas stay in sync. Maintenance mode lasts across restarts, and `cluster brokers` \
+shows it.
+
+Examples:
+  # Move leadership off broker 2, then wait until it can be stopped
+  highwater cluster maintenance on 2
+  highwater cluster may-stop 2 --wait")]
     On {
-        /// The broker
+        /// Id of the broker
         #[arg(value_name = "BROKER")]
         broker: u32,
 
@@ -26,9 +31,12 @@ Before you stop the broker: highwater cluster may-stop BROKER --wait")]
         #[arg(long, value_name = "TIME", default_value = "5m")]
         timeout: Time,
     },
-    /// Let a broker lead again; its partitions return to it by themselves
+    /// Allow a broker to lead again; leadership returns to it automatically
+    #[command(after_help = "\
+Examples:
+  highwater cluster maintenance off 2")]
     Off {
-        /// The broker
+        /// Id of the broker
         #[arg(value_name = "BROKER")]
         broker: u32,
     },
@@ -71,7 +79,7 @@ async fn await_handover(
     let led = Waiting::at_most(timeout).until(context, ask, lack).await?;
     if let Some(why) = lack(&led) {
         return Err(Failure::new(&what, why).remedy(
-            "other replicas take over when they are in sync and their brokers have room: see \
+            "other replicas take over when they are in sync and their brokers have free space: see \
              highwater cluster health",
         ));
     }

@@ -13,10 +13,12 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater cluster may-stop 2 --wait   before each step of a rolling restart
-  highwater cluster may-stop 1 4        the brokers of a rack, together")]
+  # Before each step of a rolling restart
+  highwater cluster may-stop 2 --wait
+  # Check two brokers together, such as those of one rack
+  highwater cluster may-stop 1 4")]
 pub(crate) struct Options {
-    /// The brokers that would be down together
+    /// Ids of the brokers that would be down at the same time
     #[arg(value_name = "BROKER", value_delimiter = ',', required = true)]
     stopping: Vec<u32>,
 

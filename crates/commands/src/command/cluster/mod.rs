@@ -33,15 +33,24 @@ use crate::failure::Failure;
 /// The commands about the cluster.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Write certificates, passwords and configuration for a new cluster with TLS and logins
+    /// Write certificates, passwords and configuration for a new cluster with TLS and
+    /// authentication
     Init(init::Options),
     /// Show a summary of the cluster
+    #[command(after_help = "\
+Examples:
+  highwater cluster info")]
     Info,
-    /// Show what needs attention; the exit status is 1 when something does not work
+    /// Report problems that need attention; the exit status is 1 if something does not work
+    #[command(after_help = "\
+Examples:
+  highwater cluster health
+  # Wait up to two minutes for the cluster to become healthy
+  highwater cluster health --wait --timeout 2m")]
     Health(waiting::Waiting),
-    /// Say whether the cluster can do without a broker now; the exit status is 1 if it cannot
+    /// Check whether a broker can be stopped safely now; the exit status is 1 if it cannot
     MayStop(may_stop::Options),
-    /// Keep leaders off a broker while it is worked on
+    /// Keep leadership off a broker during maintenance
     #[command(subcommand)]
     Maintenance(maintenance::Command),
     /// Finish an upgrade by raising the feature level; no downgrade is possible afterwards
@@ -53,30 +62,39 @@ pub(crate) enum Command {
     /// Collect state, configuration and recent logs in one file, without secrets or records
     Bundle(bundle::Options),
     /// List the brokers
+    #[command(after_help = "\
+Examples:
+  highwater cluster brokers")]
     Brokers,
     /// List the connected clients with their traffic during one second, busiest first
+    #[command(after_help = "\
+Examples:
+  highwater cluster clients")]
     Clients,
-    /// List the slowest recent syncs, writes and waits of the brokers
+    /// List the brokers' slowest recent syncs, writes and waits
     Slowlog(slowlog::Options),
     /// Spread replicas over racks, and replicas and leaders evenly over brokers
     Balance(balance::Options),
-    /// Move a partition's replicas to other brokers
+    /// Reassign a partition's replicas to other brokers
     Move(moves::Options),
-    /// Show the changes of replicas that are under way
+    /// Show the reassignments in progress
+    #[command(after_help = "\
+Examples:
+  highwater cluster moves")]
     Moves,
-    /// Undo changes of replicas that are under way, or the decommissioning of a broker
+    /// Cancel reassignments in progress, or the decommissioning of a broker
     Cancel(cancel::Options),
     /// Transfer a partition's leadership to another broker
     TransferLeader(transfer_leader::Options),
-    /// Move everything off a broker and remove it
+    /// Move all replicas off a broker and remove it from the cluster
     Decommission(decommission::Options),
-    /// Let a broker with an empty disk take the place of one whose disk is lost
+    /// Allow a broker whose disk is lost to rejoin with an empty disk
     Replace(replace::Options),
-    /// Recover partitions that permanently lost most replicas; records only those held are lost
+    /// Recover partitions that have permanently lost a majority of their replicas
     Recover(recover::Options),
-    /// Verify the checksums of stored data now; the exit status is 1 when something is damaged
+    /// Verify the checksums of stored data now; the exit status is 1 if data is corrupt
     Scrub(scrub::Options),
-    /// Confirm that a broker's suspect clock is right, so that expired data is deleted at once
+    /// Confirm that a broker's untrusted clock is correct, so that retention resumes immediately
     TrustClock(trust_clock::Options),
 }
 

@@ -24,11 +24,13 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 /// Options of `highwater cluster move`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+Follow the progress with `highwater cluster moves`, or cancel with `highwater cluster cancel`.
+
 Examples:
-  highwater cluster move flights 3 --to 1,2,4          \
-        partition 3 on brokers 1, 2 and 4; 1 is its preferred leader
-  highwater cluster move flights 3 --to 4,1,2 --wait   and wait until it is there
-To see the progress: highwater cluster moves. To undo it: highwater cluster cancel flights 3")]
+  # Put partition 3 on brokers 1, 2 and 4, with 1 as its preferred leader
+  highwater cluster move flights 3 --to 1,2,4
+  # Prefer broker 4 as the leader, and wait for the reassignment
+  highwater cluster move flights 3 --to 4,1,2 --wait")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -38,16 +40,16 @@ pub(crate) struct Options {
     #[arg(value_name = "PARTITION", value_parser = parse_partition)]
     partition: u32,
 
-    /// The new brokers, one for each replica, separated by commas; the first is the preferred
-    /// leader
+    /// Ids of the new brokers, one for each replica, separated by commas; the first is the
+    /// preferred leader
     #[arg(long, value_name = "BROKERS", value_delimiter = ',', required = true)]
     to: Vec<u32>,
 
-    /// Check whether the move is possible, and move nothing
+    /// Check whether the reassignment is possible without starting it
     #[arg(long)]
     dry_run: bool,
 
-    /// Wait until it is moved
+    /// Wait until the reassignment is complete
     #[arg(long)]
     wait: bool,
 }

@@ -20,7 +20,7 @@ use highwater_terminal::{Table, counted};
 
 use self::advice::{check_chosen, left_out, nothing_left, origin_note, repair_note, repair_steps};
 use self::apps::Apps;
-use self::groups::{older_offsets, skipped_records, undone};
+use self::groups::{older_offsets, undone};
 use self::row::Row;
 use self::survivors::Survivors;
 use self::transactions::{interrupted, unlisted};
@@ -45,17 +45,24 @@ const LONGEST_WAIT: Duration = Duration::from_secs(180);
 
 /// Options of `highwater cluster recover`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Records that existed only on the lost replicas cannot be recovered.
+
+Examples:
+  # See what would be lost, then recover one topic
+  highwater cluster recover --dry-run
+  highwater cluster recover orders")]
 pub(crate) struct Options {
-    /// Only partitions of these topics
+    /// Recover only partitions of these topics [default: all]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
 
-    /// Show what would be lost, and change nothing
+    /// Show what would be lost without changing anything
     #[arg(long)]
     dry_run: bool,
 
-    /// Continue with this replica, which the command names, and not with the one that ends last;
-    /// may be repeated
+    /// Continue from this replica, as listed by the command, instead of the replica with the
+    /// highest end offset; may be repeated
     #[arg(long, value_name = "LOG")]
     keep: Vec<u64>,
 
@@ -71,22 +78,20 @@ fn may_be_back(lost: &OfflinePartition) -> impl Iterator<Item = &SilentBroker> {
 
 /// Shows the data loss, asks for confirmation, and recovers each partition separately.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let client = context.connect(WHAT).await?;
-    let admin = client.admin();
+    let admin = context.connect(WHAT).await?.admin();
     let lost = verified_plan(&admin, &options, context).await?;
     check_chosen(&options.keep, &lost)?;
     let others = stuck_otherwise(&admin, &options.topics, &lost).await;
     if lost.is_empty() && others.is_none() {
         context.note(
             "every partition has a leader, or enough replicas to elect one. For other problems, \
-             such as damaged records: highwater cluster health",
+             such as corrupt records: highwater cluster health",
         );
     }
     tell(others, context);
     let apps = Apps::find(&admin, &lost).await;
-    let are_coordinators_up = !lost.iter().any(is_coordinator);
     if options.dry_run || lost.is_empty() {
-        warn(&admin, &lost, &apps, are_coordinators_up, context).await;
+        warn(&lost, &apps, context);
         return answer(&lost, &apps, context);
     }
     let (mendable, hopeless): (Vec<_>, Vec<_>) =
@@ -97,35 +102,18 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     tell(apps.warning(&hopeless), context);
     if !mendable.is_empty() {
         context.note(&table(&mendable));
-        warn(&admin, &mendable, &apps, are_coordinators_up, context).await;
+        warn(&mendable, &apps, context);
         options.consent.insist(WHAT, &question(&mendable))?;
     }
     let recovered = recover(&admin, mendable, context).await;
-    tell(apps.halt(&client, &recovered).await, context);
     restore_replicas(&admin, &recovered, context).await;
-    if !are_coordinators_up {
-        tell(
-            skipped_records(&admin, &recovered, &apps, true).await,
-            context,
-        );
-    }
     answer(&recovered, &apps, context)
 }
 
 /// Tells what is lost besides the records, and where a repair may keep more.
-async fn warn(
-    admin: &Admin,
-    lost: &[OfflinePartition],
-    apps: &Apps,
-    are_coordinators_up: bool,
-    context: &CommandContext,
-) {
+fn warn(lost: &[OfflinePartition], apps: &Apps, context: &CommandContext) {
     tell(older_offsets(lost), context);
     tell(apps.warning(lost), context);
-    tell(
-        skipped_records(admin, lost, apps, are_coordinators_up).await,
-        context,
-    );
     tell(undone(lost), context);
     tell(unlisted(lost), context);
     tell(interrupted(lost), context);

@@ -15,17 +15,19 @@ use crate::failure::Failure;
 /// Options of `highwater cluster replace`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a broker whose data directory is permanently lost and that is down. Then start it again \
-        with its id and an empty data
-directory: it gets new replicas in place of those that it had. Records of which it had the only \
-        replica are lost.
-If the old directory turns up before, start the broker with that instead: then nothing was lost.")]
+Use this command for a broker that is down and whose data directory is permanently lost. Then \
+start the broker with the same id and an empty data directory, and it receives new replicas. \
+Records that existed only on this broker are lost. If you find the old directory before that \
+start, use it instead, and nothing is lost.
+
+Examples:
+  highwater cluster replace 2")]
 pub(crate) struct Options {
-    /// The broker
+    /// Id of the broker
     #[arg(value_name = "BROKER")]
     broker: u32,
 
-    /// Check whether it could be replaced, and change nothing
+    /// Check whether the broker could be replaced without changing anything
     #[arg(long)]
     dry_run: bool,
 

@@ -13,12 +13,16 @@ use crate::failure::Failure;
 
 /// Options of `highwater cluster scrub`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater cluster scrub
+  highwater cluster scrub orders --broker 2")]
 pub(crate) struct Options {
-    /// Only the replicas of this topic
+    /// Verify only the replicas of this topic
     #[arg(value_name = "TOPIC")]
     topic: Option<String>,
 
-    /// Only the replicas on this broker
+    /// Verify only the replicas on this broker
     #[arg(long, value_name = "BROKER")]
     broker: Option<u32>,
 }
@@ -83,7 +87,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         0 => Ok(()),
         count => {
             let why = format!("{} cannot be read", counted(count, "range"));
-            Err(Failure::new("stored data is damaged", why).remedy(
+            Err(Failure::new("stored data is corrupt", why).remedy(
                 "brokers repair them from other replicas: run highwater cluster health to see \
                  what is left, and check the disks",
             ))
@@ -104,7 +108,7 @@ fn text(rows: &[Scrubbed]) -> String {
     if rows.is_empty() {
         return String::new();
     }
-    let mut table = Table::new(["BROKER", "REPLICAS", "READ", "DAMAGED"]);
+    let mut table = Table::new(["BROKER", "REPLICAS", "READ", "CORRUPT"]);
     let mut ranges = String::new();
     for row in rows {
         table.row([

@@ -24,12 +24,15 @@ const STALLS: [&str; 5] = ["queue", "turn", "journal", "journal_full", "pause"];
 
 /// Options of `highwater cluster slowlog`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater cluster slowlog --last 10m -n 5")]
 pub(crate) struct Options {
     /// How far to look back
     #[arg(long, value_name = "TIME", default_value = "1h")]
     last: Time,
 
-    /// Show only this many, the slowest
+    /// Show only the slowest N entries
     #[arg(short = 'n', long, value_name = "N", default_value_t = 30)]
     count: usize,
 }

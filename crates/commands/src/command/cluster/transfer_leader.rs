@@ -11,9 +11,11 @@ use crate::topic_names;
 /// Options of `highwater cluster transfer-leader`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The partition's preferred leader gets it back after a while. For another preferred leader, move \
-        the partition to the same
-brokers in another order: highwater cluster move TOPIC PARTITION --to BROKERS")]
+Leadership returns to the preferred leader after a while. To change the preferred leader, run \
+`highwater cluster move` with the same brokers in a different order.
+
+Examples:
+  highwater cluster transfer-leader flights 3 --to 2")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
@@ -23,7 +25,7 @@ pub(crate) struct Options {
     #[arg(value_name = "PARTITION", value_parser = parse_partition)]
     partition: u32,
 
-    /// The new leader, whose replica must be in sync [default: the most up-to-date one]
+    /// Id of the new leader, whose replica must be in sync [default: the most up-to-date replica]
     #[arg(long, value_name = "BROKER")]
     to: Option<u32>,
 }

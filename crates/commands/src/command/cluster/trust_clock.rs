@@ -10,13 +10,15 @@ use crate::failure::Failure;
 /// Options of `highwater cluster trust-clock`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-A broker whose clock is in doubt (CLOCK_SKEW in `highwater cluster health`) removes nothing by its \
-        age, and resumes automatically
-after an hour at most once the clock is right. Use this if you cannot wait, such as on a full \
-        disk. Look at the clock of
-its machine first: records that are too old by that clock are deleted permanently.")]
+A broker with an untrusted clock (CLOCK_SKEW in `highwater cluster health`) deletes nothing by \
+age. It resumes automatically within an hour once the clock is correct. Use this command if you \
+cannot wait, for example because the disk is full. Check the machine's clock first, because \
+records that are too old by that clock are deleted permanently.
+
+Examples:
+  highwater cluster trust-clock 2")]
 pub(crate) struct Options {
-    /// The broker
+    /// Id of the broker
     #[arg(value_name = "BROKER")]
     broker: u32,
 }

@@ -12,7 +12,7 @@ Run this after every broker has been restarted with the new version. It raises t
 feature level, which turns on the defaults that store data in a new form. It cannot be undone:
 brokers of the previous release cannot run in the cluster afterwards.
 
-Example:
+Examples:
   highwater cluster upgrade";
 
 /// An upgraded cluster, as JSON.

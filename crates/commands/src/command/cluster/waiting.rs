@@ -16,7 +16,7 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// The options of a command that can wait for a good answer.
 #[derive(Debug, Args)]
 pub(crate) struct Waiting {
-    /// Ask again until the answer is good, also while no broker answers
+    /// Retry until the check passes, even while no broker responds
     #[arg(long)]
     pub(super) wait: bool,
 

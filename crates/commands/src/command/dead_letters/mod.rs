@@ -26,31 +26,37 @@ pub(crate) const ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 
 /// Options of `highwater queue dead`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # List the dead letters of the group mail
+  highwater queue dead mail
+  # Deliver them again
+  highwater queue dead mail --replay")]
 pub struct Options {
     /// Id of the share group
     #[arg(value_name = "GROUP", add = group_names::completer())]
     group: String,
 
-    /// Show only this many, the most recent
+    /// Show only the most recent N dead letters
     #[arg(short = 'n', long, value_name = "N", default_value_t = 100)]
     count: usize,
 
-    /// Deliver the records to the group again. Those in a dead-letter topic are appended to the
-    /// partition that they came from, once, where other groups see them too
+    /// Deliver the dead letters to the group again. Records from a dead-letter topic are appended
+    /// once to their original partition, where other groups also see them
     #[arg(long, conflicts_with = "count")]
     replay: bool,
 
-    /// Forget the dead letters that the group's queues keep, so that retention can delete them
+    /// Discard the dead letters that the group's queues keep, so that retention can delete them
     #[arg(long, conflicts_with_all = ["count", "replay"])]
     discard: bool,
 
-    /// Pass over the letters from partitions in which the group has no queue. No later replay sends
-    /// them
+    /// Skip dead letters from partitions in which the group has no queue. Later replays do not send
+    /// them either
     #[arg(long, requires = "replay")]
     skip_orphans: bool,
 
-    /// What to do with a record of the dead-letter topic that cannot be compared with its original
-    /// [default: stop there]
+    /// What to do with a record in the dead-letter topic that cannot be compared with its original
+    /// [default: stop at that record]
     #[arg(long, value_name = "ACTION", requires = "replay")]
     unverified: Option<Unverified>,
 
@@ -60,9 +66,9 @@ pub struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Unverified {
-    /// Replay it. That trusts everybody who may write the dead-letter topic
+    /// Replay the record, trusting everyone who may write to the dead-letter topic
     Send,
-    /// Pass over it. No later replay sends it
+    /// Skip the record; later replays do not send it either
     Skip,
 }
 

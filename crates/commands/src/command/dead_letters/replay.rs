@@ -117,7 +117,7 @@ async fn replay_topic(
         Error::Fenced(_) => Failure::new(what, "another replay of this group has taken over")
             .remedy("let that one finish: it goes on where this one stopped"),
         error => explain(what, &error)
-            .remedy("once that is mended, run the command again: it goes on where it stopped")
+            .remedy("once that is fixed, run the command again: it goes on where it stopped")
             .remedy(format!(
                 "or pass over letters: highwater group seek {} --topics {topic} --to OFFSET",
                 replay.progress

@@ -22,16 +22,17 @@ const WHAT: &str = "cannot apply";
 /// Options of `highwater apply`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+`highwater diff --help` describes the file format.
+
 Examples:
   highwater apply -f cluster.yaml --dry-run
   highwater apply -f topics/orders.yaml -f topics/flights.yaml
-  generate-topics | highwater apply -f - --yes
-For the file format: highwater diff --help")]
+  generate-topics | highwater apply -f - --yes")]
 pub(crate) struct Options {
     #[command(flatten)]
     sources: Sources,
 
-    /// Check whether the topics could be changed, and change nothing
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 

@@ -16,14 +16,19 @@ const WHAT: &str = "cannot compare topics";
 #[derive(Debug, Args)]
 #[command(after_help = "\
 A file declares the topics that should exist:
+
   topics:
     - name: orders
       partitions: 12
       replicas: 3
       configs:
         retention.ms: 86400000
-Fields that are left out stay unchanged; `configs` lists all configs that a topic sets.
-The exit status is 0 if nothing differs, and 3 if something does.")]
+
+Omitted fields stay unchanged. If `configs` is present, it must list every config that the topic \
+sets. The exit status is 0 if nothing differs, and 3 otherwise.
+
+Examples:
+  highwater diff -f cluster.yaml")]
 pub(crate) struct Options {
     #[command(flatten)]
     sources: Sources,

@@ -25,10 +25,11 @@ const COORDINATOR_PATIENCE: Duration = Duration::from_secs(8);
 /// Options of `highwater group alter`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+`highwater group configs GROUP` lists the configs and their values.
+
 Examples:
   highwater group alter mail -c share.delivery.count.limit=10 -c queue.retry.backoff.ms=2s
-  highwater group alter mail --unset queue.order
-The configs and their values: highwater group configs GROUP")]
+  highwater group alter mail --unset queue.order")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
@@ -44,11 +45,11 @@ pub(crate) struct Options {
     #[arg(required_unless_present = "unset")]
     configs: Vec<(String, String)>,
 
-    /// Return a config to its default; may be repeated
+    /// Reset a config to its default; may be repeated
     #[arg(long, value_name = "NAME", add = config_value::group_completer(""))]
     unset: Vec<String>,
 
-    /// Check whether the groups could be changed, and change nothing
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 }
@@ -141,7 +142,7 @@ async fn note_if_unusable(admin: &Admin, topic: &str, context: &CommandContext) 
                 .is_none_or(|value| value != "true")
     };
     let is_compacted = |configs: &BTreeMap<String, String>| {
-        (configs.get("cleanup.policy")).is_some_and(|policy| policy.contains("compact"))
+        (configs.get("cleanup.policy")).is_some_and(|policy| highwater_proto::compacts(policy))
     };
     let (problem, verb) = match timeout(COORDINATOR_PATIENCE, admin.topic(topic)).await {
         Ok(Ok(found)) if is_compacted(&found.configs) => {
@@ -150,14 +151,14 @@ async fn note_if_unusable(admin: &Admin, topic: &str, context: &CommandContext) 
                  given up wait until you name another"
             ));
         }
-        Ok(Ok(found)) if is_off(&found.configs) => ("takes no dead letters", "alter"),
+        Ok(Ok(found)) if is_off(&found.configs) => ("does not have dead letters enabled", "alter"),
         Ok(Err(error)) if error.reason() == Reason::UnknownTopicOrPartition => {
             ("does not exist", "create")
         }
         _ => return,
     };
     context.note(&format!(
-        "topic \"{topic}\" {problem}, so records that are given up wait for: highwater topic \
+        "topic \"{topic}\" {problem}, so failed records wait until you run: highwater topic \
          {verb} {topic} -c {ENABLE_CONFIG}=true"
     ));
 }

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 /// Whether the offsets of a streams app may be changed.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct AppGuard {
-    /// Do it even if the group belongs to a streams app, whose results this can corrupt
+    /// Proceed even if the group belongs to a streams app; this can corrupt the app's results
     #[arg(long)]
     override_owner: bool,
 }

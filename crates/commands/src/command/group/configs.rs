@@ -12,6 +12,9 @@ use crate::group_names;
 
 /// Options of `highwater group configs`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater group configs mail")]
 pub(crate) struct Options {
     /// Id of the group, which need not exist yet
     #[arg(value_name = "GROUP", add = group_names::completer())]

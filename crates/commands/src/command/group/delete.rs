@@ -18,11 +18,15 @@ const WHAT: &str = "cannot delete groups";
 
 /// Options of `highwater group delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater group delete billing
+  highwater group delete --regex 'test-.*' --dry-run")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
 
-    /// Show what would be deleted, and delete nothing
+    /// Show what would be deleted without deleting it
     #[arg(long)]
     dry_run: bool,
 

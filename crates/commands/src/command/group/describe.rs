@@ -17,11 +17,14 @@ use crate::failure::Failure;
 
 /// Options of `highwater group describe`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater group describe billing")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
 
-    /// Do not ask for the configs of share groups, which takes the right describe-configs
+    /// Do not fetch the configs of share groups, which requires the describe-configs permission
     #[arg(long)]
     no_configs: bool,
 }
@@ -106,9 +109,9 @@ fn text_of(group: &Group) -> String {
     if let Some(share) = &group.share {
         let origin = match share.native {
             true => "gRPC",
-            false => "Kafka's protocol",
+            false => "the Kafka protocol",
         };
-        summary.line("KIND", format!("share (founded over {origin})"));
+        summary.line("KIND", format!("share (created over {origin})"));
     }
     let mut text = format!("{}{summary}", section("SUMMARY"));
     if !group.members.is_empty() {

@@ -14,16 +14,19 @@ use crate::verdict_table::verdict_table;
 
 /// Options of `highwater group explain`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater group explain billing")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
 
-    /// Only topics whose whole name matches this regular expression, including those that no member
-    /// reads
+    /// Explain only topics whose whole name matches this regular expression, including topics that
+    /// no member reads
     #[arg(long, value_name = "REGEX", value_parser = whole_name)]
     topics: Option<Regex>,
 
-    /// How long a member that has records to read may commit nothing before that counts as stuck
+    /// Report a member as stuck if it has records to read but commits nothing for this long
     #[arg(long, value_name = "TIME", default_value = "30s")]
     commit_within: Time,
 }

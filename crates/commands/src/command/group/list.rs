@@ -22,6 +22,10 @@ const ANSWER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Options of `highwater group list`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater group list
+  highwater group list --regex 'billing-.*'")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: OptionalSelection,
@@ -71,7 +75,7 @@ async fn groups(
             "the groups of {} are missing: no reachable broker leads them",
             counted(missing as u64, "coordinator")
         ),
-        None => "no broker answered the request for groups".to_owned(),
+        None => "no broker responded to the request for groups".to_owned(),
     };
     context.report(
         &Failure::new("cannot list all groups", why)

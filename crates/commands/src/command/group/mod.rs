@@ -27,14 +27,14 @@ pub(crate) enum Command {
     Describe(describe::Options),
     /// Explain for each partition why a group does or does not make progress
     Explain(explain::Options),
-    /// Show the configs of a share group, and what they mean
+    /// Show the configs of a share group with their descriptions
     Configs(configs::Options),
     /// Change the configs of share groups
     Alter(alter::Options),
     /// Set the offsets at which a group without members resumes
     #[command(visible_alias = "reset")]
     Seek(seek::Options),
-    /// Forget committed offsets of a topic, or delete a share group's queues in it
+    /// Delete a group's committed offsets for a topic, or a share group's queues in that topic
     OffsetDelete(offset_delete::Options),
     /// Delete groups without members, with their committed offsets or queues
     Delete(delete::Options),

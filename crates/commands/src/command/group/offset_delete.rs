@@ -16,6 +16,9 @@ use crate::topic_names;
 
 /// Options of `highwater group offset-delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater group offset-delete billing orders -p 0,1")]
 pub(crate) struct Options {
     /// Id of the group
     #[arg(value_name = "GROUP", add = group_names::completer())]
@@ -25,11 +28,12 @@ pub(crate) struct Options {
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     topic: String,
 
-    /// Only these partitions of a consumer group, separated by commas [default: all]
+    /// Delete only the offsets of these partitions of a consumer group, separated by commas
+    /// [default: all]
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
-    /// Show what would be forgotten, and forget nothing
+    /// Show what would be deleted without deleting it
     #[arg(long)]
     dry_run: bool,
 

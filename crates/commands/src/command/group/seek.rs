@@ -29,19 +29,24 @@ const FILE_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// Options of `highwater group seek`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+Stop the members of the group first. Seeking a share group resets the locks, delivery counts and \
+totals of its queues.
+
+The file for --to-file has one line `TOPIC PARTITION OFFSET` for each partition, or is the JSON \
+output of `group describe` or `group seek`.
+
 Examples:
-  highwater group seek billing --to start                    read all again
-  highwater group seek billing --to @-1h --dry-run           where the last hour begins
-  highwater group seek billing --to=-100 --topics orders     the last 100 records of each partition
-  highwater group seek mail --queue --to end --topics mails  a new share group, for new records
-  highwater group describe billing --format json > then.json
-  highwater group seek billing --to-file then.json           where it was then
-
-A file has a line TOPIC PARTITION OFFSET for each partition, or is the JSON of group describe or \
-        seek.
-
-The members of the group must be stopped first. The queues of a share group begin again: their \
-        locks, delivery counts and totals are forgotten.")]
+  # Read everything again
+  highwater group seek billing --to start
+  # Show the offsets of one hour ago without setting them
+  highwater group seek billing --to @-1h --dry-run
+  # Read the last 100 records of each partition again
+  highwater group seek billing --to=-100 --topics orders
+  # Create a share group that receives only new records
+  highwater group seek mail --queue --to end --topics mails
+  # Save the offsets, and return to them later
+  highwater group describe billing --format json > offsets.json
+  highwater group seek billing --to-file offsets.json")]
 pub(crate) struct Options {
     /// Id of the group
     #[arg(value_name = "GROUP", add = group_names::completer())]
@@ -55,20 +60,20 @@ pub(crate) struct Options {
     #[arg(required_unless_present = "to_file", conflicts_with = "to_file")]
     to: Option<OffsetSpec>,
 
-    /// Seek to the offsets in this file, in the partitions that it names; - for stdin
+    /// Read the partitions and their new offsets from this file; - for stdin
     #[arg(long, value_name = "FILE")]
     to_file: Option<PathBuf>,
 
-    /// Topics, separated by commas [default: those with committed offsets or queues, or those in
-    /// the file]
+    /// Topics, separated by commas [default: the topics with committed offsets or queues, or the
+    /// topics in the file]
     #[arg(long, value_name = "LIST", value_delimiter = ',', add = topic_names::completer())]
     topics: Vec<String>,
 
-    /// Found a share group if the group does not exist
+    /// Create a share group if the group does not exist
     #[arg(long)]
     queue: bool,
 
-    /// Show what would be set, and set nothing
+    /// Show the new offsets without setting them
     #[arg(long)]
     dry_run: bool,
 
@@ -87,6 +92,8 @@ struct Sought {
     skipped: u64,
     #[serde(skip)]
     log_start: u64,
+    #[serde(skip)]
+    losses: highwater_client::Losses,
 }
 
 impl Sought {
@@ -96,15 +103,16 @@ impl Sought {
             topic: topic.to_owned(),
             partition: position.partition,
             from: None,
-            to: nearest(topic, position, context),
+            to: nearest(topic, &position, context),
             skipped: 0,
             log_start: position.held.start,
+            losses: position.losses,
         }
     }
 
     fn set_from(&mut self, from: Option<u64>) {
         self.from = from;
-        self.skipped = self.to.saturating_sub(self.first_unread());
+        self.skipped = self.losses.records_in(self.first_unread()..self.to);
     }
 
     /// The first offset that the partition holds and the group has not read.
@@ -301,7 +309,7 @@ async fn plan_by_file(
 }
 
 /// The nearest offset that the partition holds, with a note if that is not the one meant.
-fn nearest(topic: &str, position: Position, context: &CommandContext) -> u64 {
+fn nearest(topic: &str, position: &Position, context: &CommandContext) -> u64 {
     let (partition, wanted, to) = (position.partition, position.offset, position.nearest_held());
     if to != wanted {
         let (start, end) = (position.held.start, position.held.end);

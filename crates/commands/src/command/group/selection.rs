@@ -14,7 +14,7 @@ pub(crate) struct Selection {
     #[arg(value_name = "GROUP", required = true, add = group_names::completer())]
     names: Vec<String>,
 
-    /// Take GROUP as regular expressions that match a whole id, such as 'billing-.*'
+    /// Treat each GROUP as a regular expression that must match a whole id, such as 'billing-.*'
     #[arg(short, long)]
     regex: bool,
 }
@@ -26,7 +26,7 @@ pub(crate) struct OptionalSelection {
     #[arg(value_name = "GROUP", add = group_names::completer())]
     names: Vec<String>,
 
-    /// Take GROUP as regular expressions that match a whole id, such as 'billing-.*'
+    /// Treat each GROUP as a regular expression that must match a whole id, such as 'billing-.*'
     #[arg(short, long, requires = "names")]
     regex: bool,
 }

@@ -1,4 +1,4 @@
-//! `--finish`: ends the copies of topics, and prints where each partition stands.
+//! `--finish`: promotes the copies of topics, and prints where each partition stands.
 
 use std::ops::RangeInclusive;
 
@@ -22,6 +22,29 @@ struct EndingJson<'a> {
     last_timestamp_ms: Option<i64>,
     missing: Option<u64>,
     deleted: Option<[u64; 2]>,
+}
+
+/// Fails if the source has records that a copy which still follows lacks: its producers still run.
+pub(super) async fn refuse_unless_complete(
+    finish: &Finish<'_>,
+    topics: &[String],
+    context: &CommandContext,
+) -> Result<(), Failure> {
+    let outcomes = join_all(topics.iter().map(|name| finish.measure(name))).await;
+    let mut endings = Vec::new();
+    for (name, outcome) in topics.iter().zip(outcomes) {
+        endings.extend(outcome.map_err(|it| failure(format!("cannot finish \"{name}\""), it))?);
+    }
+    let following = endings.iter().filter(|ending| !ending.was_finished);
+    let missing = following.filter_map(|ending| ending.missing).sum();
+    if missing == 0 {
+        return Ok(());
+    }
+    context.answer(|| table(&endings), || json(&endings))?;
+    let why = format!("the source has {} more", counted(missing, "offset"));
+    Err(Failure::new("cannot finish the copy", why)
+        .remedy("stop the source's producers, and run this command again")
+        .remedy("or leave those records behind: import --finish without --from"))
 }
 
 pub(super) async fn run(
@@ -58,15 +81,6 @@ pub(super) async fn run(
              groups have made since then are copied only with --resume",
         );
     }
-    if endings
-        .iter()
-        .any(|it| it.has_expired && it.missing.is_none() && !it.was_finished)
-    {
-        context.note(
-            "the target has deleted all copies of a partition. Records of other producers \
-             that it has deleted too are counted as copies",
-        );
-    }
     if endings.iter().any(|ending| ending.missing.is_none()) {
         context.note(
             "the source's records from SOURCE-OFFSET on were not copied, if it has any; to count \
@@ -77,10 +91,13 @@ pub(super) async fn run(
         0 => Ok(()),
         missing => {
             let why = format!("the source has {} more", counted(missing, "offset"));
-            Err(Failure::new("the copy is finished but not complete", why).remedy(
-                "if nothing has written to the target yet: stop the source's producers, and run \
-                 this command with --resume",
-            ))
+            Err(
+                Failure::new("the copy is finished but not complete", why).remedy(
+                    "those records stay in the source, where groups get them after a failback. If \
+                 nothing has written to the target yet: stop the source's producers, and run this \
+                 command with --resume",
+                ),
+            )
         }
     }
 }

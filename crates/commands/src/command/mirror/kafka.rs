@@ -40,11 +40,11 @@ impl FromStr for KafkaUrl {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection to Kafka")]
 pub(super) struct KafkaOptions {
-    /// Use TLS, and trust the authorities that this machine trusts
+    /// Use TLS, and trust the system's certificate authorities (CAs)
     #[arg(long)]
     kafka_tls: bool,
 
-    /// Use TLS, and trust the authorities in this PEM file only
+    /// Use TLS, and trust only the CAs in this PEM file
     #[arg(long, value_name = "FILE")]
     kafka_tls_ca: Option<PathBuf>,
 
@@ -52,15 +52,15 @@ pub(super) struct KafkaOptions {
     #[arg(long, value_name = "FILE", requires = "kafka_tls_key")]
     kafka_tls_certificate: Option<PathBuf>,
 
-    /// PEM file with the key of that certificate
+    /// PEM file with the private key of the client certificate
     #[arg(long, value_name = "FILE", requires = "kafka_tls_certificate")]
     kafka_tls_key: Option<PathBuf>,
 
-    /// Log in with PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512
+    /// SASL mechanism: PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512
     #[arg(long, value_name = "MECHANISM", requires = "kafka_user")]
     kafka_sasl: Option<Mechanism>,
 
-    /// The user to log in as
+    /// SASL user name
     #[arg(long, value_name = "NAME", requires = "kafka_sasl")]
     kafka_user: Option<String>,
 

@@ -13,8 +13,8 @@ use std::time::Duration;
 use clap::Args;
 use highwater_controller::SCHEMAS_TOPIC;
 use highwater_mirror::{
-    AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster, Mirror,
-    Options, is_internal_topic,
+    ACCESS_SUBJECT, AccessCopy, Cluster, Error, ErrorKind, Event, Finish, Groups, HighwaterCluster,
+    Mirror, Offsets, Options, Removal, is_internal_topic,
 };
 use highwater_proto::CollectTree as _;
 use highwater_terminal::{Time, near_names, parse_at_least_one};
@@ -37,7 +37,7 @@ const WHY_NO_COPY: &str = "the target has no such copy, or hides it from this us
 /// Options of `highwater import`.
 #[derive(Debug, Args)]
 pub(crate) struct ImportOptions {
-    /// The cluster to copy from: Kafka's brokers with commas, or profile:NAME for Highwater
+    /// Source cluster: Kafka brokers separated by commas, or profile:NAME for a Highwater cluster
     #[arg(
         long,
         value_name = "kafka://HOST:PORT",
@@ -45,18 +45,23 @@ pub(crate) struct ImportOptions {
     )]
     from: Option<Other>,
 
-    /// Give each record the offset that it has in the source, so that offsets which programs store
-    /// elsewhere stay valid
-    #[arg(long)]
+    /// Fail unless every record keeps its source offset. New copies keep offsets by default; this
+    /// flag also rejects an earlier copy that did not
+    #[arg(long, conflicts_with = "renumber")]
     keep_offsets: bool,
 
-    /// Copy all access rules and quotas too and, from a profile, all users
+    /// Also copy all ACLs and quotas and, from a Highwater source, all users. Permissions and users
+    /// that the source does not have are removed, except your own
     #[arg(long, requires = "from", conflicts_with = "prefix")]
     access: bool,
 
-    /// Remove the rules, quotas and users that the source does not have, except your own
+    /// Also remove the deny ACLs, user blocks and quotas that the source does not have
     #[arg(long, requires = "access")]
     prune: bool,
+
+    /// Keep the ACLs and users that the source does not have
+    #[arg(long, requires = "access", conflicts_with = "prune")]
+    merge: bool,
 
     #[command(flatten)]
     copy: CopyOptions,
@@ -65,11 +70,11 @@ pub(crate) struct ImportOptions {
 /// Options of `highwater export`.
 #[derive(Debug, Args)]
 pub(crate) struct ExportOptions {
-    /// The cluster to copy to: Kafka's brokers with commas, or profile:NAME for Highwater
+    /// Target cluster: Kafka brokers separated by commas, or profile:NAME for a Highwater cluster
     #[arg(long, value_name = "kafka://HOST:PORT")]
     to: Other,
 
-    /// With --finish: copy nothing more, and do not ask this cluster
+    /// With --finish: promote the target without contacting the source or copying more records
     #[arg(long, requires = "finish", conflicts_with = "resume")]
     target_only: bool,
 
@@ -78,15 +83,13 @@ pub(crate) struct ExportOptions {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Run the same command again to continue a copy, however it ended. Nothing else may write to the \
-target topics until the copy is complete.")]
 struct CopyOptions {
     /// Names of topics in the source
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
 
-    /// Take TOPIC as regular expressions that match a whole name; skips internal topics
+    /// Treat each TOPIC as a regular expression that must match a whole name; internal topics are
+    /// skipped
     #[arg(long)]
     regex: bool,
 
@@ -94,40 +97,46 @@ struct CopyOptions {
     #[arg(short, long)]
     follow: bool,
 
-    /// Copy the rest, end the copy wherever it runs, and show what is missing. After the loss of
-    /// the source, import without --from
+    /// Copy the remaining records, stop the copy wherever it runs, and open the target to
+    /// producers. If the source is lost, run `import --finish` without --from
     #[arg(long, conflicts_with_all = ["follow", "dry_run"])]
     finish: bool,
 
-    /// Continue a copy that was finished; nothing else may have written to the target
+    /// Continue a copy that was finished, or whose source has a new cluster id. Nothing else may
+    /// have written to the target
     #[arg(long)]
     resume: bool,
+
+    /// Allow records to get different offsets than in the source: in a new copy, or where the
+    /// target has already used their offsets. Offsets that programs store elsewhere become invalid
+    #[arg(long)]
+    renumber: bool,
 
     /// Copy the offsets of this group only; may be repeated [default: all groups]
     #[arg(short, long = "group", value_name = "GROUP")]
     groups: Vec<String>,
 
-    /// Copy no group offsets
+    /// Do not copy group offsets
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
 
-    /// Put this before the name of each topic in the target
+    /// Prefix for the name of each topic in the target
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 
-    /// Replicas of the topics that are created [default: the target's]
+    /// Replication factor of the topics that are created [default: the target's default]
     #[arg(short, long, value_name = "COUNT", value_parser = parse_at_least_one)]
     replicas: Option<u32>,
 
-    /// Configs of the topics that are created, in place of the source's; may be repeated
+    /// Override a source config in the topics that are created; may be repeated
     #[arg(short, long = "config", value_name = "NAME=VALUE", value_parser = pair::parse_config)]
     configs: Vec<(String, String)>,
 
-    /// Time between two lag reports, and between two copies of the group offsets
+    /// Interval between lag reports, and between copies of the group offsets
     #[arg(short, long, value_name = "TIME", default_value = "5s", value_parser = parse_interval)]
     interval: Time,
 
-    /// Write the lag to this file too, in Prometheus' text format
+    /// Also write the lag to this file, in the Prometheus text format
     #[arg(long, value_name = "FILE", requires = "follow")]
     metrics_file: Option<PathBuf>,
 
@@ -135,11 +144,11 @@ struct CopyOptions {
     #[arg(long, value_name = "TIME")]
     timeout: Option<Time>,
 
-    /// Partitions that are copied at the same time
+    /// Number of partitions to copy at the same time
     #[arg(long, value_name = "COUNT", default_value = "16", value_parser = parse_at_least_one)]
     parallel: u32,
 
-    /// Check both clusters, show what is left to copy, and change nothing
+    /// Check both clusters and show what is left to copy, without changing anything
     #[arg(long, conflicts_with = "follow")]
     dry_run: bool,
 
@@ -158,6 +167,7 @@ pub(crate) async fn import(
         keep_offsets,
         access,
         prune,
+        merge,
         copy,
     } = options;
     let source =
@@ -171,13 +181,24 @@ pub(crate) async fn import(
             None => None,
         };
     let highwater = HighwaterCluster::new(&context.connect(WHAT).await?);
+    let removal = if prune {
+        Removal::All
+    } else if merge {
+        Removal::Nothing
+    } else {
+        Removal::Grants
+    };
     let sides = Sides {
         source: source.as_deref(),
         target: &highwater,
-        access: access.then_some((&highwater, prune)),
+        access: access.then_some((&highwater, removal)),
     };
-    copy.run(&sides, copy.mirror_options(keep_offsets), context)
-        .await
+    let mut options = copy.mirror_options();
+    options.replaces_access = access && !merge;
+    if keep_offsets {
+        options.offsets = Offsets::Keep;
+    }
+    copy.run(&sides, options, context).await
 }
 
 /// Copies from Highwater to another cluster.
@@ -201,7 +222,7 @@ pub(crate) async fn export(
         target: &*target,
         access: None,
     };
-    copy.run(&sides, copy.mirror_options(false), context).await
+    copy.run(&sides, copy.mirror_options(), context).await
 }
 
 /// The clusters of a copy.
@@ -209,8 +230,8 @@ struct Sides<'a> {
     /// `None` to finish a copy whose source is lost.
     source: Option<&'a dyn Cluster>,
     target: &'a dyn Cluster,
-    /// With `--access`: the target, and whether it is pruned.
-    access: Option<(&'a HighwaterCluster, bool)>,
+    /// With `--access`: the target, and what is removed from it.
+    access: Option<(&'a HighwaterCluster, Removal)>,
 }
 
 impl CopyOptions {
@@ -223,15 +244,7 @@ impl CopyOptions {
         let report = Report::new(context, self.follow.then_some(self.interval.0));
         let is_complete = Cell::new(true);
         let on_event = |event: Event| match &event {
-            Event::Failed { subject, error }
-                if self.finish && error.kind == ErrorKind::Finished =>
-            {
-                if subject == highwater_mirror::ACCESS_SUBJECT {
-                    report.note(&format!(
-                        "{subject} were not copied, because the copy is finished: add --resume"
-                    ));
-                }
-            }
+            Event::Failed { error, .. } if self.finish && error.kind == ErrorKind::Finished => {}
             Event::Failed { .. } => {
                 is_complete.set(false);
                 report.event(event);
@@ -250,10 +263,19 @@ impl CopyOptions {
         let why = "the source has no such topic, or hides it from this user";
         let topics = self.select_topics(&names, why, context)?;
         let mirror = Mirror::new(source, sides.target, options.clone(), &on_event);
-        let access = (sides.access)
-            .map(|(target, prunes)| AccessCopy::new(source, target, &options, prunes, &on_event));
-        if self.resume {
-            refuse_unless_all_resume(&mirror, &topics, context).await?;
+        refuse_unless_all_begin(&mirror, &topics, context).await?;
+        let mut access = (sides.access)
+            .map(|(target, removal)| AccessCopy::new(source, target, &options, removal, &on_event));
+        if let Some(copy) = &access
+            && let Err(error) = copy.check(&mirror, &topics).await
+        {
+            if !self.finish || error.kind != ErrorKind::Finished {
+                return Err(failure(format!("cannot copy {ACCESS_SUBJECT}"), error));
+            }
+            report.note(&format!(
+                "{ACCESS_SUBJECT} were not copied, because the copy is finished: add --resume"
+            ));
+            access = None;
         }
         let has_ended = self
             .copy(&mirror, access.as_ref(), &topics, &report, context)
@@ -265,12 +287,13 @@ impl CopyOptions {
             report.finish(mirror.status())?;
             return Err(
                 Failure::new("cannot finish the copy", "a part of it has failed").remedy(
-                    "mend that, or finish with what is there: import --finish without --from, or \
+                    "fix that, or finish with what is there: import --finish without --from, or \
                      export --finish --target-only",
                 ),
             );
         }
         report.end_progress();
+        finish::refuse_unless_complete(&finish, &topics, context).await?;
         note_left_out(&names, &topics, sides, context);
         finish::run(&finish, &topics, context).await
     }
@@ -298,7 +321,7 @@ impl CopyOptions {
         };
         let copying = async {
             match access {
-                Some(access) => access.run_beside(records, mirror, topics).await,
+                Some(access) => access.run_beside(records, mirror).await,
                 None => records.await,
             }
         };
@@ -364,13 +387,18 @@ impl CopyOptions {
         }
     }
 
-    fn mirror_options(&self, keep_offsets: bool) -> Options {
+    fn mirror_options(&self) -> Options {
         let default_timeout = (!self.follow).then_some(DEFAULT_TIMEOUT);
         Options {
             follow: self.follow,
             dry_run: self.dry_run,
-            keep_offsets,
+            offsets: if self.renumber {
+                Offsets::Renumber
+            } else {
+                Offsets::Default
+            },
             resume: self.resume,
+            replaces_access: false,
             prefix: self.prefix.clone().unwrap_or_default(),
             replicas: self.replicas,
             configs: self.configs.iter().cloned().collect_tree(),
@@ -386,8 +414,9 @@ impl CopyOptions {
     }
 }
 
-/// A copy that is open for some topics and finished for others could go neither way.
-async fn refuse_unless_all_resume(
+/// Nothing is copied from the wrong cluster. And a copy that is resumed only for some topics could
+/// go neither way.
+async fn refuse_unless_all_begin(
     mirror: &Mirror<'_>,
     topics: &[String],
     context: &CommandContext,
@@ -397,12 +426,10 @@ async fn refuse_unless_all_resume(
         return Ok(());
     }
     for (name, error) in refusals {
-        context.report(&failure(format!("cannot resume topic \"{name}\""), error));
+        context.report(&failure(format!("cannot copy topic \"{name}\""), error));
     }
-    Err(
-        Failure::new("cannot resume the copy", "nothing was changed")
-            .remedy("copy the other way, or name only the topics that can be resumed"),
-    )
+    Err(Failure::new("cannot begin the copy", "nothing was changed")
+        .remedy("correct the command, or leave those topics out"))
 }
 
 /// Names what the source has beside the `copied` topics.
@@ -419,7 +446,7 @@ fn note_left_out(all: &[String], copied: &[String], sides: &Sides<'_>, context: 
         ));
     }
     if sides.access.is_none() {
-        context.note("this command copied no access rules, quotas or users; import --access does");
+        context.note("this command copied no ACLs, quotas or users; import --access does");
     }
 }
 

@@ -11,7 +11,10 @@ use crate::profile::{Given, Profile, Said, file, parse_name};
 /// Options of `highwater profile create`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The profile saves --brokers and the TLS and login options, from flags or the environment:
+The profile saves --brokers and the TLS and authentication options, from flags or from the \
+environment.
+
+Examples:
   highwater profile create prod --brokers broker-1:7410,broker-2:7410 --tls-ca ca.pem")]
 pub(crate) struct Options {
     /// Name of the new profile

@@ -13,6 +13,9 @@ const WHAT: &str = "cannot delete the profile";
 
 /// Options of `highwater profile delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater profile delete staging")]
 pub(crate) struct Options {
     /// Names of the profiles
     #[arg(value_name = "NAME", required = true, add = completer())]

@@ -19,9 +19,13 @@ const DEFAULT_EDITOR: &str = "vi";
 
 /// Options of `highwater profile edit`.
 #[derive(Debug, Args)]
-#[command(after_help = "The editor is $VISUAL, $EDITOR, or else vi.")]
+#[command(after_help = "\
+The editor is $VISUAL, $EDITOR, or vi if neither is set.
+
+Examples:
+  highwater profile edit prod")]
 pub(crate) struct Options {
-    /// Name of the profile [default: the one in use]
+    /// Name of the profile [default: the current profile]
     #[arg(value_name = "NAME", add = completer())]
     name: Option<String>,
 }

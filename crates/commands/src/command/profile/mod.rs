@@ -27,15 +27,24 @@ use crate::profile::{Given, Profile, Profiles, file};
 /// The commands about profiles.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Save connection settings as a profile, and use it from now on
+    /// Save connection settings as a profile, and make it the current profile
     Create(create::Options),
     /// List profiles
+    #[command(after_help = "\
+Examples:
+  highwater profile list")]
     List,
-    /// Use a profile from now on
+    /// Make a profile the current profile
     Use(select::Options),
-    /// Use no profile from now on
+    /// Stop using the current profile
+    #[command(after_help = "\
+Examples:
+  highwater profile clear")]
     Clear,
-    /// Print the name of the profile in use
+    /// Print the name of the current profile
+    #[command(after_help = "\
+Examples:
+  highwater profile current")]
     Current,
     /// Show a profile, or one of its values
     Show(show::Options),
@@ -43,7 +52,7 @@ pub(crate) enum Command {
     Set(set::Options),
     /// Change a profile in an editor
     Edit(edit::Options),
-    /// Give a profile another name
+    /// Rename a profile
     Rename(rename::Options),
     /// Delete profiles
     Delete(delete::Options),

@@ -12,12 +12,15 @@ const WHAT: &str = "cannot rename the profile";
 
 /// Options of `highwater profile rename`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater profile rename prod east")]
 pub(crate) struct Options {
     /// Name of the profile
     #[arg(value_name = "NAME", add = completer())]
     name: String,
 
-    /// Its new name
+    /// New name of the profile
     #[arg(value_name = "NEW", value_parser = parse_name)]
     new: String,
 }

@@ -9,6 +9,9 @@ use crate::profile::{Given, file};
 
 /// Options of `highwater profile use`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater profile use prod")]
 pub(crate) struct Options {
     /// Name of the profile
     #[arg(value_name = "NAME", add = completer())]

@@ -15,13 +15,15 @@ const WHAT: &str = "cannot change the profile";
 /// Options of `highwater profile set`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-KEY is brokers, tls, tls_ca, tls_certificate, tls_key, user, password_file, mechanism, token_file
-or token_command. An empty VALUE unsets it:
+KEY is brokers, tls, tls_ca, tls_certificate, tls_key, user, password_file, mechanism, token_file \
+or token_command. An empty VALUE unsets the key.
+
+Examples:
   highwater profile set brokers=broker-1:7410,broker-2:7410
   highwater profile set tls_certificate=me.pem tls_key=me.key --profile prod
   highwater profile set tls_ca= tls=false")]
 pub(crate) struct Options {
-    /// Values to change, in the profile in use or the one that --profile names
+    /// Values to change in the current profile, or in the profile given with --profile
     #[arg(
         value_name = "KEY=VALUE",
         required = true,

@@ -15,12 +15,16 @@ const WHAT: &str = "cannot show the profile";
 
 /// Options of `highwater profile show`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater profile show prod
+  highwater profile show --key brokers")]
 pub(crate) struct Options {
-    /// Name of the profile [default: the one in use]
+    /// Name of the profile [default: the current profile]
     #[arg(value_name = "NAME", add = completer())]
     name: Option<String>,
 
-    /// Print this value alone, as `profile set` takes it
+    /// Print only this value, in the form that `profile set` accepts
     #[arg(long, value_name = "KEY")]
     key: Option<Field>,
 }

@@ -17,23 +17,32 @@ use crate::failure::Failure;
 /// The commands about the backup in object storage.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show the bucket, the newest point of the backup, and the restores under way
+    /// Show the bucket, the newest backup, and the restores in progress
+    #[command(after_help = "\
+Examples:
+  highwater remote status")]
     Status,
-    /// List the points that a restore can begin with
+    /// List the available backups (restore points)
     Points(points::Options),
-    /// List the clusters in the bucket, each with its newest point
+    /// List the clusters in the bucket, each with its newest backup
+    #[command(after_help = "\
+Examples:
+  highwater remote clusters")]
     Clusters,
-    /// Take a point now, and wait for it; the exit status is 1 if it is not exact
+    /// Take a backup now and wait for it; the exit status is 1 if it is not consistent (exact)
+    #[command(after_help = "\
+Examples:
+  highwater remote backup")]
     Backup,
-    /// Check that the bucket has all objects of a point; the exit status is 1 if it does not
+    /// Check that the bucket has all objects of a backup; the exit status is 1 if it does not
     Verify(verify::Options),
-    /// Bring back a topic, or a whole cluster into this empty one
+    /// Restore a topic, or restore a whole cluster into this empty cluster
     Restore(restore::Options),
-    /// End the hold after a restore or a recovery, so that old data is deleted again
+    /// Lift the deletion freeze (hold) after a restore or recovery, so that old data expires again
     Release(release::Options),
-    /// Free space in the bucket: give up the older points and the records of deleted topics
+    /// Free space in the bucket by deleting older backups and the records of deleted topics
     Prune(prune::Options),
-    /// Begin the backup again from the brokers' disks, in a bucket that is new or was emptied
+    /// Restart backups from the brokers' disks, in a new or emptied bucket
     Reset(reset::Options),
 }
 

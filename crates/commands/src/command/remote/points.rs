@@ -24,12 +24,16 @@ const CHECK_TIME: Duration = Duration::from_secs(10);
 
 /// Options of `highwater remote points`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater remote points
+  highwater remote points --topic orders")]
 pub(crate) struct Options {
-    /// Those of another cluster in the bucket, by its id
+    /// List the backups of the cluster with this id instead
     #[arg(long, value_name = "UUID")]
     cluster: Option<String>,
 
-    /// Those that have a topic of this name, each with the topic's id and its number of records
+    /// List only the backups that contain this topic, with the topic's id and number of records
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
 }
@@ -72,9 +76,13 @@ impl Shown {
 
     /// Its number, its time, and whether it is exact.
     pub(super) fn sentence(&self) -> String {
-        let exact = if self.exact { "exact" } else { "not exact" };
+        let exact = if self.exact {
+            "consistent"
+        } else {
+            "inconsistent"
+        };
         format!(
-            "point {} of {}, {} ago, {exact}",
+            "restore point {} of {}, {} ago, {exact}",
             self.point,
             self.time,
             self.age()
@@ -83,14 +91,14 @@ impl Shown {
 
     /// A line for each of its flaws.
     pub(super) fn flaw_lines(&self) -> String {
-        let line = |flaw| format!("point {}: {flaw}\n", self.point);
+        let line = |flaw| format!("restore point {}: {flaw}\n", self.point);
         self.flaws.iter().map(line).collect()
     }
 }
 
 /// Lists the points of a cluster.
 pub(crate) async fn list(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let what = "cannot list the points";
+    let what = "cannot list the restore points";
     let admin = context.connect_soon(what).await?.admin();
     let cluster = options.cluster.as_deref();
     let points = async {
@@ -104,7 +112,8 @@ pub(crate) async fn list(options: Options, context: &CommandContext) -> Result<(
     if options.topic.is_some() {
         return show_topic(points, context);
     }
-    let none = "there is no point; for those of other clusters: highwater remote clusters\n";
+    let none =
+        "there is no restore point; for those of other clusters: highwater remote clusters\n";
     show(points, none, context)
 }
 
@@ -112,17 +121,61 @@ pub(crate) async fn list(options: Options, context: &CommandContext) -> Result<(
 pub(crate) async fn clusters(context: &CommandContext) -> Result<(), Failure> {
     let what = "cannot list the clusters in the bucket";
     let admin = context.connect_soon(what).await?.admin();
+    let points = newest_of_each(&admin, what, context).await?;
+    show(
+        points,
+        "no cluster has a restore point in this bucket\n",
+        context,
+    )
+}
+
+/// The newest point of each cluster in the bucket, the oldest first.
+async fn newest_of_each(
+    admin: &Admin,
+    what: &str,
+    context: &CommandContext,
+) -> Result<Vec<Point>, Failure> {
     let points = admin.backed_up_clusters();
-    let points = explaining(&admin, context, (&Progress::hidden(), PATIENCE), points).await;
+    let points = explaining(admin, context, (&Progress::hidden(), PATIENCE), points).await;
     let mut points = points.map_err(|error| explain(what, &error))?;
     points.sort_indirect_by_key(|point| point.time_ms);
-    show(points, "no cluster has a point in this bucket\n", context)
+    Ok(points)
+}
+
+/// The id of the only other cluster in the bucket. Among several, the operator must choose: the
+/// newest backup may be that of a copy which was made for a test.
+pub(super) async fn only_other_cluster(
+    admin: &Admin,
+    what: &str,
+    context: &CommandContext,
+) -> Result<String, Failure> {
+    let topology = admin.topology(&[]).await;
+    let own_id = topology.map_err(|error| explain(what, &error))?.cluster_id;
+    let mut points = newest_of_each(admin, what, context).await?;
+    points.retain(|point| point.cluster_id != own_id);
+    match points.as_slice() {
+        [only] => Ok(only.cluster_id.clone()),
+        [] => Err(
+            Failure::new(what, "the bucket holds no backup of another cluster")
+                .remedy("to restore a topic of this cluster: --topic TOPIC")
+                .remedy("to restore a lost cluster, start the brokers with its remote.url"),
+        ),
+        _ => {
+            let why = format!("the bucket holds the backups of {} clusters", points.len());
+            let mut failure = Failure::new(what, why);
+            for point in points.into_iter().rev().map(Shown::from) {
+                let id = &point.cluster_id;
+                failure = failure.remedy(format!("for {}: --cluster {id}", point.sentence()));
+            }
+            Err(failure)
+        }
+    }
 }
 
 fn show(points: Vec<Point>, none: &str, context: &CommandContext) -> Result<(), Failure> {
     let points = Vec::from_iter(points.into_iter().map(Shown::from));
     let text = || {
-        let mut table = Table::new(["CLUSTER", "POINT", "TIME", "AGE", "EXACT"]);
+        let mut table = Table::new(["CLUSTER", "POINT", "TIME", "AGE", "CONSISTENT"]);
         for it in &points {
             let exact = if it.exact { "yes" } else { "no" };
             // Only its root knows the time of a point.
@@ -145,9 +198,9 @@ fn show_topic(points: Vec<Point>, context: &CommandContext) -> Result<(), Failur
     let points: Vec<_> = points.into_iter().map(Shown::from).collect();
     let text = || {
         if points.is_empty() {
-            return "no point has a topic of that name\n".to_owned();
+            return "no restore point has a topic of that name\n".to_owned();
         }
-        let mut table = Table::new(["POINT", "TIME", "AGE", "EXACT", "TOPIC ID", "RECORDS"]);
+        let mut table = Table::new(["POINT", "TIME", "AGE", "CONSISTENT", "TOPIC ID", "RECORDS"]);
         for it in &points {
             let exact = if it.exact { "yes" } else { "no" };
             let topic_id = it.topic_id.as_deref().unwrap_or("-");
@@ -180,7 +233,7 @@ async fn find_loss(admin: &Admin, point: &Point, context: &CommandContext) -> Op
 
 /// Takes a point and checks it. If objects are lost, it takes another one after their repair.
 pub(crate) async fn backup(context: &CommandContext) -> Result<(), Failure> {
-    let what = "cannot take a point";
+    let what = "cannot take a restore point";
     let admin = context.connect(what).await?.admin();
     let mut point = take(&admin, what, context).await?;
     if point.is_exact
@@ -205,7 +258,7 @@ pub(crate) async fn backup(context: &CommandContext) -> Result<(), Failure> {
     match point.exact {
         true => Ok(()),
         false => Err(Failure::new(
-            "the point is not exact",
+            "the restore point is inconsistent",
             "it lacks something, or may tear transactions",
         )
         .remedy("see highwater cluster health, and try again")),
@@ -224,7 +277,7 @@ pub(super) async fn take(
         let points = admin.backup_status().await.map_err(failed)?.points;
         Ok(points.into_iter().rfind(|point| point.number > after))
     };
-    let slow = "the point is being written; if that lasts, see highwater cluster health";
+    let slow = "the restore point is being written; if that lasts, see highwater cluster health";
     let lack = |found: &Option<Point>| found.is_none().then(|| slow.to_owned());
     let waiting = Waiting::at_most(POINT_WAIT).quiet_for(PATIENCE * 3);
     let found = waiting.until(context, ask, lack).await?;

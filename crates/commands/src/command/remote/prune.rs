@@ -12,8 +12,11 @@ use crate::failure::Failure;
 
 /// Options of `highwater remote prune`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater remote prune --dry-run")]
 pub(crate) struct Options {
-    /// Show what would be given up, and keep it
+    /// Show what would be deleted without deleting it
     #[arg(long)]
     dry_run: bool,
 
@@ -37,7 +40,8 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         if options.dry_run {
             return effects(&pruning);
         }
-        "the backup is pruned; the space is free after about three intervals between points\n"
+        "the backup is pruned; the space is free after about three intervals between restore \
+         points\n"
             .to_owned()
     };
     let json = || {
@@ -51,13 +55,15 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 fn effects(pruning: &Pruning) -> String {
-    let points = counted(pruning.dropped_points, "point");
-    let mut text = format!("pruning gives up:\n  {points}; the newest exact one stays\n");
+    let points = counted(pruning.dropped_points, "restore point");
+    let mut text =
+        format!("pruning deletes:\n  {points}; the newest consistent restore point is kept\n");
     for topic in &pruning.topics {
         text += &format!("  the records of the deleted topic {topic}\n");
     }
     if !pruning.topics.is_empty() {
-        text += "the points that stay lack those records, so none is exact until the next one\n";
+        text += "the remaining restore points lack those records, so none is consistent \
+                 until the next one\n";
     }
     text
 }

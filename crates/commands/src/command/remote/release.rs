@@ -13,8 +13,12 @@ use crate::failure::Failure;
 
 /// Options of `highwater remote release`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater remote release --dry-run
+  highwater remote release")]
 pub(crate) struct Options {
-    /// Show what would be deleted, and keep the hold
+    /// Show what would be deleted without lifting the deletion freeze
     #[arg(long)]
     dry_run: bool,
 
@@ -24,14 +28,17 @@ pub(crate) struct Options {
 
 /// Takes an exact point, and ends the hold.
 pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
-    let what = "cannot release the hold";
+    let what = "cannot end the deletion freeze";
     let admin = context.connect(what).await?.admin();
     let failed = |error| explain(what, &error);
     let mut release = admin.plan_release().await.map_err(failed)?;
     if !options.dry_run {
-        options
-            .consent
-            .ask_with_effects(context, what, "end the hold", &effects(&release))?;
+        options.consent.ask_with_effects(
+            context,
+            what,
+            "end the deletion freeze",
+            &effects(&release),
+        )?;
         if release.hold.is_some() {
             points::take(&admin, what, context).await?;
         }
@@ -41,7 +48,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         if options.dry_run {
             return effects(&release);
         }
-        "the hold has ended\n".to_owned()
+        "the deletion freeze has ended\n".to_owned()
     };
     let dropped = release.dropped_points.iter();
     let dropped = dropped.map(|(cluster, count)| json!({"cluster_id": cluster, "points": count}));
@@ -57,7 +64,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 }
 
 fn effects(release: &Release) -> String {
-    let mut text = "without the hold:\n".to_owned();
+    let mut text = "without the deletion freeze:\n".to_owned();
     if release.hold.as_deref() == Some("restore") {
         text += "  records and offsets expire by their topics' and groups' retention\n";
     }
@@ -70,8 +77,8 @@ fn effects(release: &Release) -> String {
     for (cluster, count) in &release.dropped_points {
         text += &format!(
             "  {} of cluster {cluster} will be deleted\n",
-            counted(*count, "point")
+            counted(*count, "restore point")
         );
     }
-    text + "  records that no kept point has will be deleted from the bucket\n"
+    text + "  records that no kept restore point has will be deleted from the bucket\n"
 }

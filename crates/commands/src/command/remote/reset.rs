@@ -13,9 +13,13 @@ use crate::failure::Failure;
 
 /// Options of `highwater remote reset`.
 #[derive(Debug, Args)]
-#[command(after_help = "To use another bucket, first restart all brokers with its remote.url.")]
+#[command(after_help = "\
+To use another bucket, first restart all brokers with the new remote.url.
+
+Examples:
+  highwater remote reset --dry-run")]
 pub(crate) struct Options {
-    /// Show what only the old bucket has, and change nothing
+    /// Show the data that exists only in the old bucket, without changing anything
     #[arg(long)]
     dry_run: bool,
 
@@ -59,7 +63,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         .consent
         .ask_with_effects(context, what, "begin the backup again", &reset.effects())?;
     reset.dropped_points = admin.reset_backup().await.map_err(failed)?;
-    let what = "the backup has begun again, but has no point yet";
+    let what = "the backup has begun again, but has no restore point yet";
     let mut point = points::take(&admin, what, context).await?;
     if !point.is_exact {
         // A broker may not have found the new bucket in time for the first.
@@ -79,7 +83,11 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         "copy the objects with the evicted records from the old bucket, or give those records up \
          with highwater topic trim; then: highwater remote backup"
     };
-    Err(Failure::new("the backup has begun again", "its first point is not exact").remedy(remedy))
+    Err(Failure::new(
+        "the backup has begun again",
+        "its first restore point is inconsistent",
+    )
+    .remedy(remedy))
 }
 
 async fn evicted(admin: &Admin) -> Result<Vec<Evicted>, highwater_client::Error> {
@@ -104,7 +112,7 @@ async fn evicted(admin: &Admin) -> Result<Vec<Evicted>, highwater_client::Error>
 
 impl Reset {
     fn effects(&self) -> String {
-        let points = counted(self.dropped_points, "point");
+        let points = counted(self.dropped_points, "restore point");
         let mut text = format!(
             "a reset gives up {points}, with the deleted topics and the expired records in them\n"
         );

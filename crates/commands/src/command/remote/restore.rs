@@ -8,7 +8,7 @@ use highwater_client::{Admin, BackupStatus, Restore, RestorePlan, RestoreProgres
 use highwater_terminal::{Progress, Table, Time, counted, human_bytes, parse_at_least_one};
 use serde::Serialize;
 
-use super::points::Shown;
+use super::points::{Shown, only_other_cluster};
 use super::silence::explaining;
 use crate::command::cluster::waiting::Waiting;
 use crate::confirm::Consent;
@@ -29,57 +29,73 @@ const UNCOMPACTED: &str = "warning: unless the topic was always compacted, its u
 
 /// Options of `highwater remote restore`.
 #[derive(Debug, Args)]
-#[command(
-    group = ArgGroup::new("what").required(true),
-    after_help = "\
-The brokers go on with a restore by themselves, also after a crash; `remote status` shows it.
-They load only the newest records and the compacted topics, and read all others from the bucket."
-)]
+#[command(group = ArgGroup::new("what"))]
+#[command(after_help = "\
+Without --topic, the whole cluster is restored into this new cluster. The brokers continue a \
+restore on their own, even after a crash, and `remote status` shows the progress. They download \
+only the newest records and the compacted topics, and read all other records from the bucket on \
+demand.
+
+Examples:
+  # Restore a deleted topic
+  highwater remote restore --topic orders
+  # Restore a topic from backup 42 under another name
+  highwater remote restore --topic orders --point 42 --as orders-old
+  # Test a restore of the whole cluster without changing the bucket
+  highwater remote restore --trial")]
 pub(crate) struct Options {
-    /// A topic of this cluster, also a deleted one
+    /// Restore only this topic of this cluster; the topic may have been deleted
     #[arg(long, value_name = "TOPIC", group = "what")]
     topic: Option<String>,
 
-    /// All topics, groups, users, rules and quotas of another cluster; see `remote clusters`
+    /// Id of the cluster to restore, if the bucket has backups of several clusters
     #[arg(long, value_name = "UUID", group = "what")]
     cluster: Option<String>,
 
-    /// The point; the default is the newest that has what is asked for, if it is exact
+    /// Number of the backup [default: the newest backup with the requested data, if it is
+    /// consistent]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     point: Option<u64>,
 
-    /// Give the topic this name
-    #[arg(long = "as", value_name = "NAME", conflicts_with = "cluster")]
+    /// Restore the topic under this name
+    #[arg(
+        long = "as",
+        value_name = "NAME",
+        requires = "topic",
+        conflicts_with_all = ["cluster", "trial"]
+    )]
     new_name: Option<String>,
 
-    /// Restore only the records that were uploaded after the point, which may split transactions
-    #[arg(long, conflicts_with = "cluster")]
+    /// Restore only the records that were uploaded after the backup; this may split transactions
+    #[arg(long, requires = "topic", conflicts_with_all = ["cluster", "trial"])]
     after_point: bool,
 
-    /// Set a config of the topic; with retention.ms, its records expire without a release
+    /// Set a config of the restored topic. With retention.ms, its records expire without `remote
+    /// release`
     #[arg(
         short,
         long = "config",
         value_name = "NAME=VALUE",
         value_parser = pair::parse_config,
         add = config_value::completer("="),
-        conflicts_with = "cluster"
+        requires = "topic",
+        conflicts_with_all = ["cluster", "trial"]
     )]
     configs: Vec<(String, String)>,
 
-    /// Give no partition more replicas than this
+    /// Limit each partition to this many replicas
     #[arg(short, long, value_name = "N", value_parser = parse_at_least_one)]
     replicas: Option<u32>,
 
-    /// A drill: the restored cluster never writes to the bucket or deletes from it
+    /// Restore as a drill: the restored cluster never writes to the bucket or deletes from it
     #[arg(long, conflicts_with = "topic")]
     trial: bool,
 
-    /// Show what would be restored, and restore nothing
+    /// Show what would be restored without restoring it
     #[arg(long)]
     dry_run: bool,
 
-    /// End as soon as the restore has begun
+    /// Exit as soon as the restore has started
     #[arg(long)]
     no_wait: bool,
 
@@ -129,7 +145,7 @@ impl Options {
 }
 
 /// Shows the plan, begins the restore, and follows it.
-pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<(), Failure> {
+pub(crate) async fn run(mut options: Options, context: &CommandContext) -> Result<(), Failure> {
     let what = "cannot restore";
     let admin = context.connect(what).await?.admin();
     let failed = |error: highwater_client::Error| {
@@ -144,6 +160,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             _ => failure,
         }
     };
+    if options.topic.is_none() && options.cluster.is_none() {
+        options.cluster = Some(only_other_cluster(&admin, what, context).await?);
+    }
     let hidden = Progress::hidden();
     let plan = admin.plan_restore(options.restore());
     let plan = explaining(&admin, context, (&hidden, PATIENCE), plan).await;
@@ -156,7 +175,13 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     }
     context.note(planned.text().trim_end());
     let (count, point) = (planned.topics.len() as u64, planned.point.point);
-    let deed = format!("restore {} from point {point}", counted(count, "topic"));
+    let mut deed = format!(
+        "restore {} from restore point {point}",
+        counted(count, "topic")
+    );
+    if let Some(cluster) = &options.cluster {
+        deed += &format!(" of cluster {cluster}");
+    }
     options.consent.ask_of_cluster(context, what, &deed)?;
     let begun = admin.restore(options.restore().point(point));
     let begun = explaining(&admin, context, (&hidden, PATIENCE), begun).await;
@@ -181,7 +206,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
 
 fn asks_for_compaction(configs: &[(String, String)]) -> bool {
     let policy = configs.iter().rfind(|(name, _)| name == "cleanup.policy");
-    policy.is_some_and(|(_, value)| value.contains("compact"))
+    policy.is_some_and(|(_, value)| highwater_proto::compacts(value))
 }
 
 /// Waits until the topic, or every one, has its leaders. Brokers may restart meanwhile.

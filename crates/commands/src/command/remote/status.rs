@@ -81,7 +81,7 @@ fn text(status: &Status, newest_exact: Option<usize>) -> String {
         );
         summary.line("newest", newest.sentence());
         if let Some(exact) = newest_exact.filter(|at| at + 1 < count) {
-            summary.line("newest exact", status.points[exact].sentence());
+            summary.line("newest consistent", status.points[exact].sentence());
         }
         summary.line("oldest", oldest.sentence());
     } else if status.in_use {
@@ -89,7 +89,7 @@ fn text(status: &Status, newest_exact: Option<usize>) -> String {
     }
     if let Some(hold) = &status.hold {
         summary.line(
-            "hold",
+            "freeze",
             format!("{hold}: highwater cluster health says what it means"),
         );
     }

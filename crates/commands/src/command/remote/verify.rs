@@ -18,12 +18,16 @@ const SILENCE: Duration = Duration::from_secs(5);
 
 /// Options of `highwater remote verify`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater remote verify
+  highwater remote verify --point 42 --read")]
 pub(crate) struct Options {
-    /// The point; the default is the newest
+    /// Number of the backup [default: the newest]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     point: Option<u64>,
 
-    /// A point of another cluster in the bucket, by its id
+    /// Verify a backup of the cluster with this id instead
     #[arg(long, value_name = "UUID")]
     cluster: Option<String>,
 
@@ -75,7 +79,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let show = |so_far: &VerifiedPoint| {
         let now = so_far.point.number;
         if let Some(dropped) = number.replace(now).filter(|last| *last != now) {
-            let note = format!("point {dropped} was dropped: the rest is checked in point {now}");
+            let note = format!(
+                "restore point {dropped} was dropped: the rest is checked in restore point {now}"
+            );
             progress.aside(|| context.note(&note));
         }
         progress.advance(so_far.objects - progress.position());
@@ -96,7 +102,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     match verified.lost.len() as u64 {
         0 => Ok(()),
         count => Err(Failure::new(
-            "the backup is damaged",
+            "the backup is corrupt",
             format!("it lacks {}", counted(count, "object")),
         )
         .remedy(

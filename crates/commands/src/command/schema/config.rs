@@ -11,28 +11,33 @@ use crate::failure::Failure;
 
 /// Options of `highwater schema config`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater schema config
+  highwater schema config orders-value --compatibility full-transitive")]
 pub(crate) struct Options {
     /// The subject, which need not exist yet [default: the whole registry]
     subject: Option<String>,
 
-    /// none; backward: consumers upgrade first; forward: producers upgrade first; full: both. With
-    /// -transitive, against all versions instead of the latest
+    /// none, backward (consumers upgrade first), forward (producers upgrade first) or full (both).
+    /// Append -transitive to check against all versions instead of the latest
     #[arg(short, long, value_name = "LEVEL")]
     compatibility: Option<Compatibility>,
 
-    /// readwrite, readonly, readonly-override (also over subjects' own modes) or import
+    /// readwrite, readonly, readonly-override (which also overrides the modes of subjects) or
+    /// import
     #[arg(long)]
     mode: Option<Mode>,
 
-    /// Whether registrations ignore orders that mean nothing
+    /// Whether to normalize schemas on registration, ignoring insignificant ordering
     #[arg(long, value_name = "BOOL")]
     normalize: Option<bool>,
 
-    /// Return compatibility, mode or normalize to its default; may be repeated
+    /// Reset compatibility, mode or normalize to its default; may be repeated
     #[arg(long, value_name = "NAME")]
     unset: Vec<Setting>,
 
-    /// Begin the mode import although there are schemas
+    /// Switch to import mode even if schemas already exist
     #[arg(long, requires = "mode")]
     force: bool,
 }

@@ -27,13 +27,17 @@ const PAUSE: Duration = Duration::from_secs(2);
 
 /// Options of `highwater schema import`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater schema import --from http://registry:8081 --dry-run
+  highwater schema import --from http://registry:8081 --follow")]
 pub(crate) struct ImportOptions {
-    /// The other registry, such as http://localhost:8081
+    /// URL of the source registry, such as http://localhost:8081
     #[arg(long, value_name = "URL", value_parser = parse_url)]
     #[arg(required_unless_present = "finish")]
     from: Option<String>,
 
-    /// After the loss of the source: end the import, and skip the ids that it may have given out
+    /// End the import after the source is lost, and skip the ids that the source may have assigned
     #[arg(long, conflicts_with_all = ["from", "follow", "dry_run", "resume"])]
     finish: bool,
 
@@ -43,8 +47,11 @@ pub(crate) struct ImportOptions {
 
 /// Options of `highwater schema export`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater schema export --to http://registry:8081")]
 pub(crate) struct ExportOptions {
-    /// The other registry, such as http://localhost:8081
+    /// URL of the target registry, such as http://localhost:8081
     #[arg(long, value_name = "URL", value_parser = parse_url)]
     to: String,
 
@@ -54,15 +61,15 @@ pub(crate) struct ExportOptions {
 
 #[derive(Debug, Args)]
 struct Options {
-    /// Go on copying what is new, until Ctrl-C; meanwhile the target takes no other schema
+    /// Keep copying new schemas until Ctrl-C. Meanwhile the target accepts no other schemas
     #[arg(long, conflicts_with = "dry_run")]
     follow: bool,
 
-    /// Copy into a target that was finished, from a source that has not imported from it
+    /// Copy into a finished target although the source has not imported from it
     #[arg(long, conflicts_with = "follow")]
     resume: bool,
 
-    /// Only count what would be copied, and report clashes
+    /// Count what would be copied and report conflicts, without copying
     #[arg(long)]
     dry_run: bool,
 

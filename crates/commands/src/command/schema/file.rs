@@ -26,15 +26,16 @@ const KEYWORDS: [&str; 8] = [
 /// The options that name a schema.
 #[derive(Debug, Args)]
 pub(crate) struct SchemaFile {
-    /// The schema; - for stdin
+    /// File with the schema; - for stdin
     #[arg(value_name = "FILE", value_hint = ValueHint::FilePath)]
     file: PathBuf,
 
-    /// avro, protobuf or json [default: by the file's name and text]
+    /// avro, protobuf or json [default: detected from the file's name and content]
     #[arg(short = 't', long = "type", value_name = "FORMAT")]
     language: Option<Format>,
 
-    /// A schema that it names: an Avro type, a Protobuf import or a $ref; may be repeated
+    /// A schema that this schema refers to: an Avro type, a Protobuf import or a $ref; may be
+    /// repeated
     #[arg(short, long = "reference", value_name = "NAME=SUBJECT[:VERSION]")]
     #[arg(value_parser = parse_reference)]
     references: Vec<(String, String, u32)>,

@@ -30,30 +30,39 @@ use crate::failure::Failure;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// List the subjects with their latest versions
+    #[command(after_help = "\
+Examples:
+  highwater schema list")]
     List {
-        /// Also those whose versions are all soft-deleted
+        /// Also list subjects whose versions are all soft-deleted
         #[arg(short, long)]
         all: bool,
     },
-    /// Show a version of a subject, or the schema with an id
+    /// Show a version of a subject, or look up a schema by id
     Show(show::Options),
-    /// Add a schema to a subject, unless it is there
+    /// Register a schema under a subject, unless it is already registered there
     #[command(after_help = "\
 Examples:
-  highwater schema add orders-value order.avsc           for the values of the topic orders
-  highwater schema add orders-value order.proto -r money.proto=money")]
+  # Register the schema for the values of the topic orders
+  highwater schema add orders-value order.avsc
+  # Register a schema that imports money.proto from the subject money
+  highwater schema add payments-value payment.proto -r money.proto=money")]
     Add {
-        /// As a rule TOPIC-value or TOPIC-key
+        /// Name of the subject, usually TOPIC-value or TOPIC-key
         subject: String,
         #[command(flatten)]
         file: SchemaFile,
-        /// Ignore orders that mean nothing, such as that of properties
+        /// Ignore insignificant ordering, such as the order of properties
         #[arg(long)]
         normalize: bool,
     },
-    /// Check whether a schema could be added, or may follow one version; exits with 3 if not
+    /// Check whether a schema is compatible with a subject or one of its versions; the exit status
+    /// is 3 if it is not
+    #[command(after_help = "\
+Examples:
+  highwater schema check orders-value order.avsc")]
     Check {
-        /// The subject
+        /// Name of the subject, optionally with the version to check against
         #[arg(value_name = "SUBJECT[:VERSION]")]
         subject: String,
         #[command(flatten)]
@@ -62,17 +71,24 @@ Examples:
     /// Show how two versions of a subject differ
     Diff(show::DiffOptions),
     /// Soft-delete a version or a whole subject; records that use them stay readable
+    #[command(after_help = "\
+Examples:
+  # Soft-delete version 1, then remove it permanently
+  highwater schema delete orders-value:1
+  highwater schema delete orders-value:1 --permanent")]
     Delete {
-        /// Without a version, all versions; with --permanent, also the subject's settings
+        /// The subject and version. Without a version, all versions are deleted, and with
+        /// --permanent also the subject's settings
         #[arg(value_name = "SUBJECT[:VERSION]")]
         subject: String,
-        /// Remove what is soft-deleted; records that use it can never be decoded again
+        /// Permanently remove soft-deleted versions; records that use them can never be decoded
+        /// again
         #[arg(long)]
         permanent: bool,
         #[command(flatten)]
         consent: Consent,
     },
-    /// Show or change the level of compatibility and the mode
+    /// Show or change the compatibility level and the mode
     Config(config::Options),
     /// Copy all schemas from another registry, with their ids
     Import(copy::ImportOptions),

@@ -34,7 +34,7 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 #[derive(Debug, Args)]
 #[command(next_help_heading = "The other registry")]
 pub(super) struct RemoteOptions {
-    /// The user or API key to log in as
+    /// User name or API key for the other registry
     #[arg(long, value_name = "NAME")]
     registry_user: Option<String>,
 
@@ -42,7 +42,7 @@ pub(super) struct RemoteOptions {
     #[arg(long, value_name = "FILE", requires = "registry_user")]
     registry_password_file: Option<PathBuf>,
 
-    /// The CA certificate of an https URL [default: those that this machine trusts]
+    /// CA certificate for an https URL [default: the system's CAs]
     #[arg(long, value_name = "FILE")]
     registry_tls_ca: Option<PathBuf>,
 }
@@ -146,13 +146,13 @@ impl Remote {
         match status.as_u16() {
             200 => serde_json::from_slice(&body).map(Some).map_err(|why| {
                 failed(&format!(
-                    "the answer is not that of a schema registry: {why}"
+                    "the response is not that of a schema registry: {why}"
                 ))
             }),
             404 if said()["error_code"].is_number() => Ok(None),
             code => {
                 let message = said()["message"].as_str().unwrap_or_default().to_owned();
-                let failure = failed(&format!("it answered {status} {message:.500}"));
+                let failure = failed(&format!("it returned {status} {message:.500}"));
                 Err(match code {
                     401 => failure.remedy("see --registry-user"),
                     500.. => failure.because(Reason::NetworkException),
@@ -169,7 +169,7 @@ impl Remote {
     async fn change(&self, method: Method, path: &str, body: Option<Value>) -> Result<(), Failure> {
         let what = format!("cannot {method} {}/{path}", self.url);
         let answer = self.call::<Value>(method, path, body).await?;
-        (answer.map(drop)).ok_or_else(|| Failure::new(what, "it answered 404 Not Found"))
+        (answer.map(drop)).ok_or_else(|| Failure::new(what, "it returned 404 Not Found"))
     }
 
     async fn read_settings(

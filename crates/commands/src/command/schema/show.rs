@@ -25,27 +25,34 @@ const MAX_INDENTS: usize = 16;
 
 /// Options of `highwater schema show`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater schema show orders-value:1
+  highwater schema show --id 7 --text > order.avsc")]
 pub(crate) struct Options {
     /// The subject [default version: latest]
     #[arg(value_name = "SUBJECT[:VERSION]", required_unless_present = "id")]
     subject: Option<String>,
 
-    /// The id or the GUID that a record names
+    /// Schema id or GUID, as found in a record
     #[arg(long, conflicts_with = "subject", value_parser = parse_id)]
     id: Option<SchemaId>,
 
-    /// Print only the schema, for a file
+    /// Print only the schema text, for example to save it to a file
     #[arg(long)]
     text: bool,
 }
 
 /// Options of `highwater schema diff`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater schema diff orders-value --from 1 --to 3")]
 pub(crate) struct DiffOptions {
-    /// The subject
+    /// Name of the subject
     subject: String,
 
-    /// The older version [default: the one before --to]
+    /// The older version [default: the version before --to]
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..))]
     from: Option<u32>,
 

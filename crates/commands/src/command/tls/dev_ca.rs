@@ -17,14 +17,18 @@ const CLIENT: &str = "client";
 /// Options of `highwater tls dev-ca`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+All certificates are also valid for localhost. Use them only for development, because the CA's \
+private key is stored in the same directory.
+
 Examples:
-  highwater tls dev-ca certs                                     one broker, on this machine
-  highwater tls dev-ca certs --broker 1@b1.test,2@b2.test        brokers of a cluster by their hosts
-  highwater tls dev-ca certs --broker 1@b1.test,1@10.0.0.1       one with two hosts
-All certificates are also valid for localhost. They are for development: the key of the authority \
-        lies beside them.")]
+  # One broker on this machine
+  highwater tls dev-ca certs
+  # Two brokers, each with its host name
+  highwater tls dev-ca certs --broker 1@b1.test,2@b2.test
+  # One broker with a host name and an IP address
+  highwater tls dev-ca certs --broker 1@b1.test,1@10.0.0.1")]
 pub(crate) struct Options {
-    /// Where to write the files; created if missing. Existing files are never overwritten
+    /// Directory to write the files to; created if missing. Existing files are never overwritten
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     directory: PathBuf,
 

@@ -30,20 +30,23 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// Options of `highwater top`.
 #[derive(Debug, Args)]
-#[command(
-    after_help = "On a terminal the page is refreshed until q or Ctrl-C. Otherwise, or with -n, \
-        pages are printed one after another."
-)]
+#[command(after_help = "\
+On a terminal, the page refreshes until you press q or Ctrl-C. Otherwise, or with -n, pages are \
+printed one after another.
+
+Examples:
+  highwater top
+  highwater top --once --format json")]
 pub(crate) struct Options {
-    /// Time between two samples, over which rates are computed
+    /// Interval between samples, over which rates are computed
     #[arg(short, long, value_name = "TIME", default_value = "2s", value_parser = parse_interval)]
     interval: Time,
 
-    /// Print this many pages, one after another
+    /// Print this many pages, one after another, and exit
     #[arg(short = 'n', long, value_name = "COUNT", value_parser = parse_count)]
     count: Option<u64>,
 
-    /// Print one page: -n 1
+    /// Print one page and exit; the same as -n 1
     #[arg(long, conflicts_with = "count")]
     once: bool,
 }
@@ -87,7 +90,7 @@ async fn show(admin: &Admin, interval: Time) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::new("cannot draw on the terminal", error);
     let screen = Screen::open().map_err(failed)?;
     let mut watch = Watch::default();
-    let mut page = String::from("waiting for the cluster to answer");
+    let mut page = String::from("waiting for the cluster to respond");
     loop {
         screen.draw(&page).map_err(failed)?;
         let looked = watch.look(admin).await;
@@ -156,7 +159,7 @@ async fn print(
 
 fn json_line(view: &View) -> Result<String, Failure> {
     let line = serde_json::to_string(view);
-    let line = line.map_err(|error| Failure::new("cannot print the answer as JSON", error))?;
+    let line = line.map_err(|error| Failure::new("cannot print the result as JSON", error))?;
     Ok(format!("{line}\n"))
 }
 

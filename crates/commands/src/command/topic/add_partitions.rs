@@ -14,6 +14,12 @@ use crate::partition_growth::{Growth, strands_keys};
 
 /// Options of `highwater topic add-partitions`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  # Grow to 12 partitions in total
+  highwater topic add-partitions orders -p 12
+  # Add 4 partitions
+  highwater topic add-partitions orders -p +4")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
@@ -22,7 +28,7 @@ pub(crate) struct Options {
     #[arg(short, long, value_name = "COUNT")]
     partitions: PartitionCount,
 
-    /// Check whether the partitions could be added, and add none
+    /// Validate the change without adding partitions
     #[arg(long)]
     dry_run: bool,
 

@@ -23,12 +23,13 @@ const WHAT: &str = "cannot alter topics";
 /// Options of `highwater topic alter`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+`highwater topic describe TOPIC` lists the configs and their values.
+
 Examples:
   highwater topic alter flights -c retention.ms=7d -c retention.bytes=1GiB
   highwater topic alter 'log-.*' --regex --unset retention.ms
-  highwater topic alter flights -r 3                       \
-        three replicas of each partition from now on
-The configs and their values: highwater topic describe TOPIC")]
+  # Change the replication factor to 3
+  highwater topic alter flights -r 3")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: LongSelection,
@@ -44,20 +45,19 @@ pub(crate) struct Options {
     #[arg(required_unless_present_any = ["unset", "replicas"])]
     configs: Vec<(String, String)>,
 
-    /// Return a config to its default; may be repeated
+    /// Reset a config to its default; may be repeated
     #[arg(long, value_name = "NAME", add = config_value::completer(""))]
     unset: Vec<String>,
 
-    /// Replicas of each partition from now on; new ones are copied from the others while those
-    /// serve
+    /// New replication factor. The topic stays available while new replicas are copied
     #[arg(short, long, value_name = "COUNT", value_parser = parse_at_least_one)]
     replicas: Option<u32>,
 
-    /// Wait until the partitions have as many replicas as they should
+    /// Wait until every partition has the new number of replicas
     #[arg(long, requires = "replicas")]
     wait: bool,
 
-    /// Check whether the topics could be changed, and change nothing
+    /// Validate the changes without applying them
     #[arg(long)]
     dry_run: bool,
 

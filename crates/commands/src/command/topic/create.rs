@@ -16,24 +16,29 @@ const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// Options of `highwater topic create`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater topic create orders -p 12 -r 3 -c retention.ms=7d
+  highwater topic create users --compact --if-not-exists")]
 pub(crate) struct Options {
     /// Names of the new topics
     #[arg(value_name = "TOPIC", required = true)]
     names: Vec<String>,
 
-    /// Number of partitions [default: the broker's]
+    /// Number of partitions [default: the broker's default]
     #[arg(short, long, value_name = "COUNT", value_parser = parse_at_least_one)]
     partitions: Option<u32>,
 
-    /// Replicas of each partition [default: the broker's]
+    /// Replication factor [default: the broker's default]
     #[arg(short, long, value_name = "COUNT", value_parser = parse_at_least_one)]
     replicas: Option<u32>,
 
-    /// Keep the last record of each key for ever, and remove older ones
+    /// Create a compacted topic, which keeps the latest record of each key and removes older
+    /// records
     #[arg(long)]
     compact: bool,
 
-    /// Configs, such as retention.ms=7d; may be repeated
+    /// Set a config, such as retention.ms=7d; may be repeated
     #[arg(
         short = 'c',
         long = "config",
@@ -43,11 +48,11 @@ pub(crate) struct Options {
     )]
     configs: Vec<(String, String)>,
 
-    /// Leave topics that exist as they are, instead of failing
+    /// Leave existing topics unchanged instead of failing
     #[arg(long)]
     if_not_exists: bool,
 
-    /// Check whether the topics could be created, and create none
+    /// Validate the topics without creating them
     #[arg(long)]
     dry_run: bool,
 }
@@ -122,7 +127,7 @@ impl Options {
             .iter()
             .rfind(|(name, _)| name == CLEANUP_POLICY)
         {
-            Some((_, policy)) if policy.contains("compact") => policy.clone(),
+            Some((_, policy)) if highwater_proto::compacts(policy) => policy.clone(),
             Some((_, policy)) => format!("compact,{policy}"),
             None => "compact".to_owned(),
         }

@@ -19,15 +19,19 @@ const WHAT: &str = "cannot delete topics";
 
 /// Options of `highwater topic delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater topic delete orders
+  highwater topic delete --regex 'test-.*' --dry-run")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
 
-    /// Delete a topic only if it has this id, and not a newer one of the same name
+    /// Delete the topic only if it has this id, which protects a newer topic of the same name
     #[arg(long, value_name = "UUID")]
     topic_id: Option<Uuid>,
 
-    /// Show what would be deleted, and delete nothing
+    /// Show what would be deleted without deleting it
     #[arg(long)]
     dry_run: bool,
 

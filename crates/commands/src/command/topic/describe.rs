@@ -1,10 +1,12 @@
 //! `highwater topic describe`
 
+use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};
 
 use clap::Args;
-use highwater_client::{FindingReason, Reason, TopicDescription};
+use highwater_client::{ConfigDetail, FindingReason, Reason, TopicDescription};
 use highwater_diagnosis::view::topic::Topic;
+use highwater_formats::Format;
 use highwater_proto::CollectTree as _;
 use highwater_terminal::{Summary, Table, human_bytes, section};
 
@@ -20,6 +22,9 @@ use crate::view::View;
 
 /// Options of `highwater topic describe`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater topic describe orders")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
@@ -30,8 +35,22 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = context.connect("cannot describe topics").await?.admin();
     let view = View::new(&admin, context);
     let names = options.selection.names_seen(&admin, context).await?;
+    let configs = if context.format == Format::Json {
+        ConfigDetail::Documented
+    } else {
+        ConfigDetail::Values
+    };
+    let available = if names.len() > 1 {
+        RefCell::new(view.available_topics(&names, configs).await)
+    } else {
+        RefCell::default()
+    };
     let describe = async |name: &String| {
-        let found = view.topic(name).await;
+        let known = available.borrow_mut().remove(name);
+        let found = match known {
+            Some(topic) => Ok(topic),
+            None => view.topic(name).await,
+        };
         found
             .inspect(|it| note_queues(it, context))
             .map(Topic::from)

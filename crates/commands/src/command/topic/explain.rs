@@ -12,6 +12,9 @@ use crate::verdict_table::verdict_table;
 
 /// Options of `highwater topic explain`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater topic explain orders")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,

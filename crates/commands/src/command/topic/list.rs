@@ -18,6 +18,10 @@ const ROWS_AT_A_GLANCE: usize = 20;
 
 /// Options of `highwater topic list`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  highwater topic list
+  highwater topic list --regex 'flights-.*'")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: OptionalSelection,

@@ -29,11 +29,11 @@ pub(crate) enum Command {
     Describe(describe::Options),
     /// Explain for each partition why it does or does not accept records
     Explain(explain::Options),
-    /// Change the configuration of a topic
+    /// Change the configuration or replication factor of topics
     Alter(alter::Options),
     /// Delete topics and all their records
     Delete(delete::Options),
-    /// Give a topic more partitions
+    /// Add partitions to topics
     AddPartitions(add_partitions::Options),
     /// Delete the oldest records of a topic
     Trim(trim::Options),

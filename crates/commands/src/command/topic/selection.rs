@@ -18,7 +18,7 @@ pub(crate) struct Selection {
     #[arg(value_name = "TOPIC", required = true, add = topic_names::completer())]
     names: Vec<String>,
 
-    /// Take TOPIC as regular expressions that match a whole name, such as 'flights-.*'
+    /// Treat each TOPIC as a regular expression that must match a whole name, such as 'flights-.*'
     #[arg(short, long)]
     regex: bool,
 }
@@ -30,7 +30,7 @@ pub(crate) struct LongSelection {
     #[arg(value_name = "TOPIC", required = true, add = topic_names::completer())]
     names: Vec<String>,
 
-    /// Take TOPIC as regular expressions that match a whole name, such as 'flights-.*'
+    /// Treat each TOPIC as a regular expression that must match a whole name, such as 'flights-.*'
     #[arg(long)]
     regex: bool,
 }
@@ -42,7 +42,7 @@ pub(crate) struct OptionalSelection {
     #[arg(value_name = "TOPIC", add = topic_names::completer())]
     names: Vec<String>,
 
-    /// Take TOPIC as regular expressions that match a whole name, such as 'flights-.*'
+    /// Treat each TOPIC as a regular expression that must match a whole name, such as 'flights-.*'
     #[arg(short, long, requires = "names")]
     regex: bool,
 }

@@ -27,12 +27,14 @@ const WHAT_OF_ONE: &str = "cannot trim a partition";
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  highwater topic trim flights --before end              delete all records, keep the topic
-  highwater topic trim flights --before @-7d             delete what is older than a week
-  highwater topic trim flights --before 1000 -p 3        \
-        delete the offsets below 1000 of partition 3
-  highwater topic trim flights --before=-1000            \
-        keep the last 1000 records of each partition")]
+  # Delete all records but keep the topic
+  highwater topic trim flights --before end
+  # Delete records older than a week
+  highwater topic trim flights --before @-7d
+  # Delete the offsets below 1000 in partition 3
+  highwater topic trim flights --before 1000 -p 3
+  # Keep the last 1000 records of each partition
+  highwater topic trim flights --before=-1000")]
 pub(crate) struct Options {
     #[command(flatten)]
     selection: Selection,
@@ -54,7 +56,7 @@ pub(crate) struct Options {
     #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
     partitions: Vec<u32>,
 
-    /// Show what would be deleted, and delete nothing
+    /// Show what would be deleted without deleting it
     #[arg(long)]
     dry_run: bool,
 
@@ -72,11 +74,13 @@ struct Trimmed {
     partition: u32,
     from: u64,
     to: u64,
+    #[serde(skip)]
+    losses: highwater_client::Losses,
 }
 
 impl Trimmed {
     fn records(&self) -> u64 {
-        self.to.saturating_sub(self.from)
+        self.losses.records_in(self.from..self.to)
     }
 }
 
@@ -142,7 +146,8 @@ async fn find(
     let ends: HashMap<_, _> = ends.iter().map(|end| (end.partition, end.offset)).collect();
     let with_flag = |one: Position| {
         let end = ends.get(&one.partition);
-        (one, end.is_some_and(|end| *end > one.held.end))
+        let is_open = end.is_some_and(|end| *end > one.held.end);
+        (one, is_open)
     };
     Ok(found.into_iter().map(with_flag).collect())
 }
@@ -156,6 +161,7 @@ fn planned(topic: &str, found: &[(Position, bool)], context: &CommandContext) ->
             partition,
             held,
             offset,
+            losses,
         } = position;
         if *is_open && *offset >= held.end {
             let why = format!(
@@ -185,6 +191,7 @@ fn planned(topic: &str, found: &[(Position, bool)], context: &CommandContext) ->
             partition: *partition,
             from: held.start,
             to: (*offset).max(held.start),
+            losses: losses.clone(),
         });
     }
     planned

@@ -268,6 +268,7 @@ fn the_events_of_level_10_have_these_bytes() {
         point: 0,
         since: 0,
         with_groups: true,
+        started_ms: Some(7),
         holds_retention: true,
         later: vec![1..2, 0..0],
     };
@@ -286,7 +287,7 @@ fn the_events_of_level_10_have_these_bytes() {
         ),
         (
             BackupEvent::TopicRestored(restore),
-            "2a300a10ID1210ID300138014204080110024200",
+            "2a320a10ID1210ID3001380142040801100242004807",
         ),
         (BackupEvent::DamageReported(damage), "3a080a01011201021801"),
         (BackupEvent::Reset { identity: uuid }, "42120a10ID"),

@@ -406,11 +406,24 @@ fn a_cluster_that_goes_on_as_another_one_gives_no_id_twice_and_nobody_begins_as_
 }
 
 #[test]
+fn the_new_cluster_id_chooses_the_producer_ids_only_from_level_10_on() {
+    let next_producer = |level: u32| {
+        let mut controller = Controller::of(1);
+        controller.raise_to(level);
+        let cluster_id = Uuid::from_u128(77);
+        controller.done(Command::ChangeClusterId { cluster_id });
+        controller.image().next.producer.0
+    };
+    assert_eq!(next_producer(9), 1_000_000_000);
+    assert_eq!(next_producer(10), 1_000_000_077);
+}
+
+#[test]
 fn a_controller_that_may_have_lost_entries_turns_retention_off() {
     let mut controller = Controller::of(3);
     let setting = |image: &ClusterImage| image.cluster_config().get("upkeep.retention").cloned();
     assert_eq!(setting(controller.image()), None);
-    let repaired = controller.image().after_lost_entries().unwrap();
+    let repaired = controller.image().after_lost_entries(Uuid::nil()).unwrap();
     assert_eq!(setting(&repaired).as_deref(), Some("false"));
     let cluster_id = Uuid::from_u128(77);
     controller.done(Command::ChangeClusterId { cluster_id });
@@ -459,6 +472,7 @@ fn a_replica_that_waits_for_its_seed_is_no_survivor() {
     controller.bind_at(8);
     let restore = RestoreTopic {
         with_groups: false,
+        started_ms: None,
         holds_retention: false,
         later: Vec::new(),
         point: controller.take_point(true, 1).id.number,

@@ -29,55 +29,57 @@ impl ClusterLevels {
     pub(super) fn new(catalog: &mut Catalog) -> Self {
         catalog.section("Cluster");
         Self {
-            topics: catalog.gauge("highwater_topics", "Topics of the cluster"),
+            topics: catalog.gauge("highwater_topics", "Topics in the cluster"),
             partitions: catalog.gauges(
                 "highwater_partitions",
-                "Partitions on this broker, by state: leading; electing (it has won, and does not \
-                 serve yet); following; idle (it knows no leader, as a sole replica until its \
-                 first use); failed (writes are refused)",
+                "Partitions on this broker, by state: leading; electing (elected, but not serving \
+                 yet); following; idle (no known leader, as with a sole replica before its first \
+                 use); failed (writes are rejected)",
                 &["state"],
             ),
             under_replicated: catalog.gauge(
                 "highwater_under_replicated_partitions",
-                "Partitions that are led here and have replicas that are not in sync. Includes the \
+                "Partitions led by this broker that have out-of-sync replicas. Includes the \
                  partitions of group coordinators",
             ),
             leaderless: catalog.gauge(
                 "highwater_partitions_without_leader",
-                "Partitions of the whole cluster that cannot get a leader, as this broker sees it: \
-                 too few of their replicas vote (one that is down, quarantined, lost or being \
-                 rebuilt does not), or they have had no leader for 5 s. Includes the partitions \
-                 of group coordinators",
+                "Partitions in the whole cluster that cannot elect a leader, as seen by this \
+                 broker: too few replicas can vote, or there has been no leader for 5 s. A replica \
+                 that is down, quarantined, lost or being rebuilt cannot vote. Includes the \
+                 partitions of group coordinators",
             ),
             below_min_in_sync: catalog.gauge(
                 "highwater_partitions_below_min_insync",
-                "Partitions that are led here and refuse records, because fewer than \
-                 min.insync.replicas are in sync",
+                "Partitions led by this broker that reject new records because fewer than \
+                 min.insync.replicas replicas are in sync",
             ),
             moving: catalog.gauge(
                 "highwater_partitions_moving",
-                "Partitions of the whole cluster whose replicas are being changed",
+                "Partitions in the whole cluster whose replicas are being reassigned",
             ),
             rack_exposed: catalog.gauge(
                 "highwater_rack_exposed_partitions",
-                "Partitions of the whole cluster that would lose their majority with one rack, \
-                 although the racks allow better. Includes the partitions of group coordinators",
+                "Partitions in the whole cluster that would lose their majority if one rack \
+                 failed, although there are enough racks to avoid that. Includes the partitions of \
+                 group coordinators",
             ),
             rack_exposed_controller: catalog.gauge(
                 "highwater_rack_exposed_controller",
-                "1 if the same holds for the controller's voters",
+                "1 if the controller would lose its majority of voters if one rack failed, \
+                 although there are enough racks to avoid that",
             ),
             producers: catalog.gauges(
                 "highwater_idempotent_producers",
-                "Idempotent producers of the replicas on this broker, counted once for each \
-                 partition, by state: remembered; evicted (made room for others, and may still \
-                 repeat a batch). See topics.max_producers_per_broker",
+                "Idempotent producers of the replicas on this broker, counted once per partition, \
+                 by state: remembered, or evicted (displaced by other producers, but may still \
+                 retry a batch). See topics.max_producers_per_broker",
                 &["state"],
             ),
             controller: catalog.gauge(
                 "highwater_controller_broker_id",
-                "Id of the broker that leads the controller, as far as this one knows; 0: there \
-                 is no leader, and topics cannot be changed",
+                "Id of the broker that leads the controller, as far as this broker knows. 0 means \
+                 that the controller has no leader, so topics cannot be changed",
             ),
             leads_controller: catalog.gauge(
                 "highwater_controller_leader",
@@ -85,9 +87,8 @@ impl ClusterLevels {
             ),
             rules_index: catalog.gauge(
                 "highwater_rules_index",
-                "Index in the controller's log of the last change of users, access rules or \
-                 quotas that this broker applies. A broker with a lower value than the others is \
-                 behind",
+                "Index in the controller's log of the latest change to users, ACLs or quotas that \
+                 this broker has applied. A broker with a lower value than the others is behind",
             ),
         }
     }

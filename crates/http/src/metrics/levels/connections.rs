@@ -26,18 +26,19 @@ impl ConnectionLevels {
             ),
             connection_limit: catalog.gauges(
                 "highwater_connection_limit",
-                "Connections that may be open",
+                "Maximum number of open connections on the listener",
                 &["listener"],
             ),
             connections_refused: catalog.counters(
                 "highwater_connections_refused_total",
-                "Connections that were closed at once because of that limit",
+                "Connections that were closed immediately because the listener had reached its \
+                 connection limit",
                 &["listener"],
             ),
             certificate_end: catalog.gauges(
                 "highwater_tls_certificate_expires_seconds",
-                "When the certificate that this broker shows expires, in seconds since the Unix \
-                 epoch. Absent without TLS",
+                "When this broker's TLS certificate expires, in seconds since the Unix epoch. \
+                 Absent without TLS",
                 &[],
             ),
         }

@@ -30,11 +30,12 @@ impl DiskLevels {
             ),
             disk_floor: catalog.gauge(
                 "highwater_disk_floor_bytes",
-                "Free bytes below which records are refused (storage.min_free_bytes)",
+                "Free space below which the broker rejects new records (storage.min_free_bytes)",
             ),
             disk_refusing: catalog.gauge(
                 "highwater_disk_refusing",
-                "1 while records are refused because the disk is full down to that reserve",
+                "1 while the broker rejects new records because free space has fallen to \
+                 highwater_disk_floor_bytes",
             ),
             log_bytes: catalog.gauge(
                 "highwater_log_bytes",
@@ -50,19 +51,21 @@ impl DiskLevels {
             ),
             log_entries: catalog.counter(
                 "highwater_log_entries_total",
-                "Raft entries written to logs: batches, elections, events of the controller",
+                "Raft entries written to logs, including batches, elections and controller events",
             ),
-            log_entry_bytes: catalog
-                .counter("highwater_log_entry_bytes_total", "Bytes of those entries"),
+            log_entry_bytes: catalog.counter(
+                "highwater_log_entry_bytes_total",
+                "Bytes of the Raft entries written to logs",
+            ),
             written_bytes: catalog.counter(
                 "highwater_written_bytes_total",
-                "Bytes written to the journal or referred to by it, and bytes that topics with \
-                 write.caching wrote to memory only",
+                "Bytes written to the journal or referenced by the journal, plus bytes that topics \
+                 with write.caching wrote to memory only",
             ),
             referenced_bytes: catalog.counter(
                 "highwater_journal_referenced_bytes_total",
-                "Bytes that were written once: synced in their segments, and only named in the \
-                 journal",
+                "Bytes that were written only once: they were synced in their segments, and the \
+                 journal holds only a reference to them",
             ),
         }
     }

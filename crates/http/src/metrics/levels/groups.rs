@@ -19,14 +19,17 @@ impl GroupLevels {
         Self {
             coordinators: catalog.gauge(
                 "highwater_group_coordinators",
-                "Coordinators that are led here. The sum over all brokers is groups.coordinators \
-                 once a group has been used",
+                "Group coordinators led by this broker. Once any group has been used, the sum over \
+                 all brokers equals groups.coordinators",
             ),
             groups: catalog.gauge(
                 "highwater_groups",
-                "Consumer groups of the coordinators that are led here",
+                "Consumer groups that this broker coordinates",
             ),
-            group_members: catalog.gauge("highwater_group_members", "Members of those groups"),
+            group_members: catalog.gauge(
+                "highwater_group_members",
+                "Members of the consumer groups that this broker coordinates",
+            ),
         }
     }
 

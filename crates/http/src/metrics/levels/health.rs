@@ -23,7 +23,7 @@ impl HealthLevels {
         Self {
             ready: catalog.gauge(
                 "highwater_ready",
-                "1 while the broker serves clients, as /readyz says",
+                "1 while the broker serves clients, as reported by /readyz",
             ),
             findings: catalog.gauges(
                 "highwater_health_findings",
@@ -32,17 +32,17 @@ impl HealthLevels {
             ),
             directory_failed: catalog.gauge(
                 "highwater_data_directory_failed",
-                "1 when a write or sync of the journal or a checkpoint failed: nothing is \
-                 acknowledged until the broker is restarted on a sound disk",
+                "1 after a write or sync of the journal or of a checkpoint has failed. The broker \
+                 acknowledges nothing until it is restarted on a healthy disk",
             ),
             failed_logs: catalog.gauge(
                 "highwater_failed_logs",
-                "Logs that refuse records because a write failed",
+                "Logs that reject new records because a write failed",
             ),
             damaged_logs: catalog.gauge(
                 "highwater_damaged_logs",
-                "Logs that refuse records because reads found damage. Damage found during startup \
-                 is in highwater_health_findings",
+                "Logs that reject new records because reads found corruption. Corruption found \
+                 during startup is counted in highwater_health_findings",
             ),
         }
     }

@@ -19,22 +19,22 @@ impl QueueLevels {
         Self {
             mailbox_messages: catalog.gauges(
                 "highwater_shard_mailbox_messages",
-                "Commands and messages that wait for a shard",
+                "Commands and messages queued for a shard",
                 &["shard"],
             ),
             mailbox_bytes: catalog.gauges(
                 "highwater_shard_mailbox_bytes",
-                "Bytes of the commands and messages that wait for a shard",
+                "Bytes of the commands and messages queued for a shard",
                 &["shard"],
             ),
             memory_bytes: catalog.gauge(
                 "highwater_request_memory_bytes",
-                "Memory that requests and answers hold",
+                "Memory held by requests and responses",
             ),
             memory_limit: catalog.gauge(
                 "highwater_request_memory_limit_bytes",
-                "Memory that they may hold (requests.memory_bytes); beyond it requests wait or \
-                 are refused",
+                "Limit on the memory held by requests and responses (requests.memory_bytes). At \
+                 the limit, requests wait or are rejected",
             ),
         }
     }

@@ -18,7 +18,7 @@ pub(crate) fn configure(cluster: &Memory, name: &str, value: &str) {
     log.configs.insert(name.into(), value.into());
 }
 
-async fn until(condition: impl Fn() -> bool) {
+pub(crate) async fn until(condition: impl Fn() -> bool) {
     while !condition() {
         tokio::task::yield_now().await;
     }
@@ -26,7 +26,12 @@ async fn until(condition: impl Fn() -> bool) {
 
 /// Follows until the copy ends or the target has `count` records, with a `change` when it has
 /// caught up. Returns the errors.
-async fn follow(pair: &Pair, interval: Duration, count: usize, change: impl Fn()) -> String {
+pub(crate) async fn follow(
+    pair: &Pair,
+    interval: Duration,
+    count: usize,
+    change: impl Fn(),
+) -> String {
     let errors = RefCell::new(String::new());
     let report = |event| {
         if let Event::Failed { error, .. } = event {
@@ -59,15 +64,8 @@ fn expired_groups() -> String {
 
 #[tokio::test]
 async fn kept_offsets_stay_when_retention_overtakes_the_copy() {
-    let keeping = Options {
-        keep_offsets: true,
-        ..options()
-    };
-    let pair = Pair::new();
-    assert_eq!(
-        copy(&pair.source, &pair.target, keeping).await,
-        expired_groups()
-    );
+    let pair = Pair::new().keeping(true);
+    assert_eq!(pair.run().await, expired_groups());
     assert_eq!(pair.target.log(TOPIC).start, 3);
     produce(&pair.source, &[40, 41]);
     pair.source.log(TOPIC).start = END + 1;
@@ -92,16 +90,9 @@ async fn the_offsets_of_a_transaction_in_the_target_are_not_taken_for_copies() {
 #[tokio::test]
 async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
     async fn said_after(change: impl Fn(&Memory, &Memory)) -> String {
-        let keeping = Options {
-            keep_offsets: true,
-            ..options()
-        };
-        let pair = Pair::new();
+        let pair = Pair::new().keeping(true);
         pair.source.log(TOPIC).end = END + 100;
-        assert_eq!(
-            copy(&pair.source, &pair.target, keeping).await,
-            expired_groups()
-        );
+        assert_eq!(pair.run().await, expired_groups());
         change(&pair.source, &pair.target);
         pair.run().await
     }
@@ -124,16 +115,9 @@ async fn a_gap_at_the_end_of_kept_offsets_hides_no_difference() {
 
 #[tokio::test]
 async fn a_target_whose_last_offsets_were_compacted_away_is_continued() {
-    let pair = Pair::new();
+    let pair = Pair::new().keeping(true);
     configure(&pair.source, "cleanup.policy", "compact");
-    let keeping = Options {
-        keep_offsets: true,
-        ..options()
-    };
-    assert_eq!(
-        copy(&pair.source, &pair.target, keeping).await,
-        expired_groups()
-    );
+    assert_eq!(pair.run().await, expired_groups());
     pair.target.log(TOPIC).batches.remove(&(END - 1)).unwrap();
     produce(&pair.source, &[40]);
     assert_eq!(pair.run().await, expired_groups());
@@ -167,8 +151,8 @@ async fn reused_offsets_are_noticed_whatever_the_last_one_holds() {
         pair.source.log(TOPIC).put(4, 4);
         pair.run().await
     }
-    let other_before = said_after("delete", |log| log.put(2, 9)).await;
-    assert!(other_before.contains("offset 2 differs"), "{other_before}");
+    let other_value = said_after("delete", |log| log.put(3, 9)).await;
+    assert!(other_value.contains("offset 3 differs"), "{other_value}");
     let sent_again = said_after("delete", |log| {
         log.time_ms = 1;
         log.put(3, 3);
@@ -330,39 +314,10 @@ async fn commits_in_a_source_that_has_reused_offsets_are_not_copied() {
 }
 
 #[tokio::test]
-async fn deleted_records_do_not_pass_for_copies_without_a_word() {
-    let pair = Pair::default();
-    produce(&pair.source, &[0, 1]);
-    assert_eq!(pair.run().await, "");
-    produce(&pair.source, &[2]);
-    produce(&pair.target, &[50]);
-    pair.target.log(TOPIC).start = 3;
-    for resume in [true, false] {
-        let said = copy(
-            &pair.source,
-            &pair.target,
-            Options {
-                resume,
-                ..options()
-            },
-        )
-        .await;
-        assert!(said.contains("records before offset 3"), "{said}");
-        assert_eq!(said.starts_with("error"), resume);
-    }
-    pair.source.log(TOPIC).start = 3;
-    assert_eq!(pair.run().await, "");
-}
-
-#[tokio::test]
 async fn a_topic_that_was_empty_in_the_first_run_keeps_its_offsets() {
-    let keeping = Options {
-        keep_offsets: true,
-        ..options()
-    };
-    let pair = Pair::default();
+    let pair = Pair::default().keeping(true);
     produce(&pair.source, &[]);
-    assert_eq!(copy(&pair.source, &pair.target, keeping).await, "");
+    assert_eq!(pair.run().await, "");
     pair.source.log(TOPIC).put(2, 40);
     assert_eq!(pair.run().await, "");
     assert_eq!(pair.target.log(TOPIC).end, 3);

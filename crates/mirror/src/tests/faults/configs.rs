@@ -69,33 +69,15 @@ async fn another_policy_of_an_existing_target_is_named() {
 }
 
 #[tokio::test]
-async fn a_late_way_back_warns_of_missed_tombstones() {
-    for (kept_ms, warns) in [("0", true), ("86400000", false)] {
-        let Pair { source, target } = &failed_over().await;
-        configure(target, "cleanup.policy", "compact");
-        configure(target, "delete.retention.ms", kept_ms);
-        let said = copy(target, source, options()).await;
-        assert_eq!(said.contains("keys that were deleted"), warns, "{said}");
-    }
-}
-
-#[tokio::test]
 async fn a_chosen_config_never_deletes_what_the_target_has() {
     let shorter = || Options {
         configs: [("retention.ms".into(), "7".into())].into(),
         ..options()
     };
-    let (back, reused) = (failed_over().await, Pair::copied().await);
-    reused.target.logs.borrow_mut().remove(TOPIC);
-    reused.target.log(TOPIC).put(0, 0);
-    for (from, to) in [
-        (&back.target, &back.source),
-        (&reused.source, &reused.target),
-    ] {
-        configure(to, "retention.ms", "-1");
-        assert!(copy(from, to, shorter()).await.contains("keeps -1"));
-        assert_eq!(to.log(TOPIC).configs["retention.ms"], "-1");
-    }
+    let Pair { source, target } = &failed_over().await;
+    configure(source, "retention.ms", "-1");
+    assert!(copy(target, source, shorter()).await.contains("keeps -1"));
+    assert_eq!(source.log(TOPIC).configs["retention.ms"], "-1");
 }
 
 #[tokio::test]

@@ -1,13 +1,14 @@
 //! What the source deletes before it is copied.
 
-use crate::{Ending, ErrorKind, Finish, Options};
+use crate::{Ending, ErrorKind, Finish};
 
 use super::memory::{Fate, Memory};
+use super::way_back::quick;
 use super::{CHECKPOINTS, END, FIRST_BATCH, Pair, TOPIC, copy, options};
 
 impl Pair {
     async fn ending(&self, source: Option<&Memory>) -> Ending {
-        let (options, source) = (options(), source.map(|it| it as _));
+        let (options, source) = (quick(), source.map(|it| it as _));
         let finish = Finish::new(source, &self.target, &options, &|_| ());
         finish.topic(TOPIC).await.unwrap().remove(0)
     }
@@ -16,13 +17,6 @@ impl Pair {
     fn expire(&self, end: u64) {
         let mut log = self.source.log(TOPIC);
         (log.start, log.end) = (end, end);
-    }
-}
-
-fn keeping(keep_offsets: bool) -> Options {
-    Options {
-        keep_offsets,
-        ..options()
     }
 }
 
@@ -39,8 +33,8 @@ async fn records_deleted_before_they_were_copied_are_reported() {
 #[tokio::test]
 async fn a_finish_tells_what_earlier_runs_have_found_deleted() {
     for keep_offsets in [false, true] {
-        let pair = Pair::new();
-        copy(&pair.source, &pair.target, keeping(keep_offsets)).await;
+        let pair = Pair::new().keeping(keep_offsets);
+        pair.run().await;
         // Two runs each pass over two offsets, and a third over none.
         for (start, next) in [(33, 33), (36, 36), (36, 38)] {
             pair.source.log(TOPIC).put(next, next);
@@ -74,8 +68,8 @@ async fn what_had_expired_before_the_copy_began_is_no_loss() {
 #[tokio::test]
 async fn a_marker_behind_the_last_copy_is_no_loss() {
     for keep_offsets in [false, true] {
-        let pair = Pair::new();
-        copy(&pair.source, &pair.target, keeping(keep_offsets)).await;
+        let pair = Pair::new().keeping(keep_offsets);
+        pair.run().await;
         pair.expire(END);
         assert!(!pair.run().await.contains("deleted offsets"));
         assert_eq!(pair.ending(Some(&pair.source)).await.deleted, None);
@@ -85,11 +79,11 @@ async fn a_marker_behind_the_last_copy_is_no_loss() {
 #[tokio::test]
 async fn a_loss_counts_from_where_the_source_began_for_a_run_that_copied_nothing() {
     for (keep_offsets, start) in [(false, 3), (false, 10), (true, 3), (true, 10)] {
-        let pair = Pair::new();
+        let pair = Pair::new().keeping(keep_offsets);
         let small = ("max.message.bytes".to_owned(), "1".to_owned());
         pair.target.log(TOPIC).configs.extend([small]);
         pair.target.log(CHECKPOINTS);
-        let said = copy(&pair.source, &pair.target, keeping(keep_offsets)).await;
+        let said = pair.run().await;
         assert!(said.contains("too large"), "{said}");
         pair.target.log(TOPIC).configs.clear();
         pair.source.log(TOPIC).start = start;
@@ -114,9 +108,9 @@ async fn a_failover_tells_what_a_run_has_found_deleted_at_the_end() {
 
 #[tokio::test]
 async fn a_copied_marker_is_no_loss_on_the_way_back() {
-    let pair = Pair::new();
-    copy(&pair.source, &pair.target, keeping(true)).await;
-    pair.ending(None).await;
+    let pair = Pair::new().keeping(true);
+    pair.run().await;
+    pair.ending(Some(&pair.source)).await;
     pair.target.log(TOPIC).put(END, END);
     pair.target.log(TOPIC).start = END;
     let said = copy(&pair.target, &pair.source, options()).await;
@@ -127,10 +121,10 @@ async fn a_copied_marker_is_no_loss_on_the_way_back() {
 #[tokio::test]
 async fn a_trim_of_the_target_at_any_moment_ends_no_run() {
     for turns in 0..100 {
-        let pair = Pair::new();
+        let pair = Pair::new().keeping(true);
         pair.expire(END);
         pair.source.groups.take();
-        copy(&pair.source, &pair.target, keeping(true)).await;
+        pair.run().await;
         // Another run has written the gap, and is about to trim it.
         pair.target.log(TOPIC).start = 0;
         pair.expire(END + 2);

@@ -1,7 +1,8 @@
 //! A cluster in memory whose topics have one partition, with gaps and faults on demand.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use crate::{
     Access, Bounds, Cluster, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition,
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use highwater_proto::batch::{
     BatchBuilder, BatchHeader, Compression, NewRecord, Records, set_position,
 };
+use highwater_proto::loss::{Loss, LossCause, Losses};
 use highwater_proto::{Offset, ProducerId, Sequence, TopicId};
 use uuid::Uuid;
 
@@ -35,8 +37,27 @@ pub(crate) struct Fault {
     pub(crate) kind: ErrorKind,
 }
 
+/// Each cluster has its own.
+#[derive(Clone, Copy)]
+pub(crate) struct ClusterId(Uuid);
+
+impl Default for ClusterId {
+    fn default() -> Self {
+        Self(Uuid::new_v4())
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Memory {
+    pub(crate) id: Cell<ClusterId>,
+    /// Whether it is Highwater, or else Kafka.
+    pub(crate) is_native: Cell<bool>,
+    /// Whether it is a Highwater cluster that cannot skip offsets yet.
+    pub(crate) is_old: Cell<bool>,
+    /// The groups that have members.
+    pub(crate) active_groups: RefCell<BTreeSet<&'static str>>,
+    /// Whether the user may describe only the groups that exist.
+    pub(crate) hides_groups: Cell<bool>,
     pub(crate) logs: RefCell<BTreeMap<String, Log>>,
     pub(crate) groups: RefCell<BTreeMap<String, Commits>>,
     pub(crate) fault: Cell<Option<Fault>>,
@@ -72,22 +93,38 @@ pub(crate) struct Log {
     pub(crate) batches: BTreeMap<u64, Bytes>,
     /// The last batch of each producer: sequence, offset count and base offset.
     pub(crate) producers: BTreeMap<ProducerId, (Sequence, u32, u64)>,
+    pub(crate) losses: Losses,
     delayed: Option<(Fate, Bytes)>,
 }
 
 impl Log {
     /// Stores a record at `offset`, which may leave a gap.
     pub(crate) fn put(&mut self, offset: u64, value: u64) {
+        self.put_keyed(offset, None, Some(value));
+    }
+
+    pub(crate) fn put_keyed(&mut self, offset: u64, key: Option<&str>, value: Option<u64>) {
+        let value = value.map(u64::to_be_bytes);
         let mut builder = BatchBuilder::new();
         let record = NewRecord {
             timestamp_ms: self.time_ms,
-            value: Some(&value.to_be_bytes()),
+            key: key.map(str::as_bytes),
+            value: value.as_ref().map(|bytes| &bytes[..]),
             ..NewRecord::default()
         };
         builder.append(&record).unwrap();
         self.end = offset;
         let batch = builder.finish(Compression::None, None).unwrap();
         self.append(&batch).unwrap();
+    }
+
+    /// Loses the records at these `offsets`, and continues after them under a new leader.
+    pub(crate) fn lose(&mut self, offsets: Range<u64>) {
+        self.batches.retain(|last, _| *last < offsets.start);
+        self.end = offsets.end;
+        self.epoch += 1;
+        let cause = LossCause::Failure;
+        self.losses.add(Loss { offsets, cause });
     }
 
     pub(crate) fn values(&self) -> Vec<u64> {
@@ -98,7 +135,7 @@ impl Log {
             .collect()
     }
 
-    fn append(&mut self, batch: &[u8]) -> Result<u64> {
+    pub(crate) fn append(&mut self, batch: &[u8]) -> Result<u64> {
         let header = BatchHeader::parse(batch).unwrap();
         let (base, count) = (self.end, header.offset_count);
         let limit = self.configs.get("max.message.bytes");
@@ -174,6 +211,29 @@ impl Memory {
 
 #[async_trait(?Send)]
 impl Cluster for Memory {
+    async fn id(&self) -> Result<String> {
+        self.log_in()?;
+        Ok(self.id.get().0.to_string())
+    }
+
+    fn is_native(&self) -> bool {
+        self.is_native.get()
+    }
+
+    async fn losses(&self, partition: &Partition) -> Result<Losses> {
+        Ok(self.log(&partition.topic).losses.clone())
+    }
+
+    async fn skip(&self, partition: &Partition, offsets: Range<u64>) -> Result<bool> {
+        if self.is_old.get() {
+            return Ok(false);
+        }
+        let mut log = self.log(&partition.topic);
+        assert_eq!(log.end, offsets.start);
+        log.lose(offsets);
+        Ok(true)
+    }
+
     async fn topic_names(&self) -> Result<Vec<String>> {
         self.log_in()?;
         Ok(self.logs.borrow().keys().cloned().collect())
@@ -188,6 +248,7 @@ impl Cluster for Memory {
         }
         Ok(self.logs.borrow().get(name).map(|log| Topic {
             name: name.into(),
+            cluster: self.id.get().0.to_string(),
             id: log.id,
             partitions: 1,
         }))
@@ -204,16 +265,23 @@ impl Cluster for Memory {
         if topic.configs.contains_key(self.forbidden_config.get()) {
             return Err(Error::new(ErrorKind::InvalidConfig, "policy violation"));
         }
-        self.log(&topic.name).configs = topic.configs.clone();
+        if self.logs.borrow().contains_key(&topic.name) {
+            return Err(Error::new(ErrorKind::Transient, "it exists"));
+        }
+        if !topic.validate_only {
+            self.log(&topic.name).configs = topic.configs.clone();
+        }
         Ok(())
     }
 
     async fn set_configs(&self, topic: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
         let mut log = self.log(topic);
-        let changes = changes
-            .iter()
-            .map(|&(name, it)| (name.into(), it.unwrap().into()));
-        log.configs.extend(changes);
+        for &(name, value) in changes {
+            match value {
+                Some(value) => log.configs.insert(name.into(), value.into()),
+                None => log.configs.remove(name),
+            };
+        }
         log.alterations += 1;
         Ok(())
     }
@@ -297,10 +365,17 @@ impl Cluster for Memory {
     }
 
     async fn commits(&self, group: &str) -> Result<Commits> {
-        Ok(self.groups.borrow().get(group).cloned().unwrap_or_default())
+        let commits = self.groups.borrow().get(group).cloned();
+        if commits.is_none() && self.hides_groups.get() {
+            return Err(Error::new(ErrorKind::Permanent, "not authorized"));
+        }
+        Ok(commits.unwrap_or_default())
     }
 
     async fn commit(&self, group: &str, commits: &Commits) -> Result<()> {
+        if self.active_groups.borrow().contains(group) {
+            return Err(Error::new(ErrorKind::GroupActive, "it has members"));
+        }
         let mut groups = self.groups.borrow_mut();
         groups.insert(group.into(), commits.clone());
         Ok(())

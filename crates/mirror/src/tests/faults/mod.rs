@@ -3,13 +3,16 @@
 mod changes;
 mod configs;
 mod deleted;
+mod failover;
+mod legacy;
+mod losses;
 mod memory;
 mod way_back;
 
 use std::cell::RefCell;
 use std::time::Duration;
 
-use crate::{Commit, ErrorKind, Event, Groups, Mirror, Options};
+use crate::{Commit, ErrorKind, Event, Groups, Mirror, Offsets, Options};
 use highwater_proto::TopicPartition;
 use memory::{Fate, Fault, Memory};
 
@@ -41,6 +44,13 @@ impl Pair {
             commit(&pair.source, &offset.to_string(), offset);
         }
         pair
+    }
+
+    /// Lets the target keep offsets, or not.
+    fn keeping(self, keeps_offsets: bool) -> Self {
+        self.source.is_native.set(keeps_offsets);
+        self.target.is_native.set(keeps_offsets);
+        self
     }
 
     async fn copied() -> Self {
@@ -100,7 +110,8 @@ fn options() -> Options {
     Options {
         follow: false,
         dry_run: false,
-        keep_offsets: false,
+        offsets: Offsets::Default,
+        replaces_access: false,
         resume: false,
         prefix: String::new(),
         replicas: None,
@@ -208,11 +219,11 @@ async fn checkpoints_of_expired_records_are_deleted() {
 }
 
 #[tokio::test]
-async fn a_group_that_has_moved_on_in_the_target_is_not_rewound() {
+async fn a_group_that_has_moved_on_in_the_target_returns_to_the_sources_offset() {
     let pair = Pair::copied().await;
     commit(&pair.target, "8", 12);
-    assert!(pair.run().await.contains("further ahead in the target"));
-    assert_eq!(pair.committed("8"), 12);
+    assert_eq!(pair.run().await, "");
+    assert_eq!(pair.committed("8"), 2);
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ pub(crate) fn quick() -> Options {
     }
 }
 
-async fn finish(source: Option<&Memory>, target: &Memory) -> Ending {
+pub(crate) async fn finish(source: Option<&Memory>, target: &Memory) -> Ending {
     let (options, source) = (quick(), source.map(|it| it as &dyn Cluster));
     let finish = Finish::new(source, target, &options, &drop);
     finish.topic(TOPIC).await.unwrap().remove(0)
@@ -31,7 +31,7 @@ pub(crate) fn produce(cluster: &Memory, values: &[u64]) {
 }
 
 /// What a group has left to read.
-fn unread(cluster: &Memory, group: &str) -> Vec<u64> {
+pub(crate) fn unread(cluster: &Memory, group: &str) -> Vec<u64> {
     let offset = cluster.groups.borrow()[group][&partition()].offset;
     let log = cluster.log(TOPIC);
     let mut values = Vec::new();
@@ -136,29 +136,6 @@ async fn a_follower_appends_nothing_behind_the_targets_own_records() {
 }
 
 #[tokio::test]
-async fn access_is_not_taken_from_a_source_in_doubt() {
-    let is_trusted = async |source: &Memory, target: &Memory| {
-        let mirror = crate::Mirror::new(source, target, options(), &drop);
-        mirror.trust(&[TOPIC.into()], true).await.is_ok()
-    };
-    let pair = Pair::new();
-    assert!(is_trusted(&pair.source, &pair.target).await);
-    pair.run().await;
-    assert!(is_trusted(&pair.source, &pair.target).await);
-    assert!(
-        !is_trusted(&pair.target, &pair.source).await,
-        "wrong direction"
-    );
-    assert!(
-        !is_trusted(&Pair::new().source, &pair.target).await,
-        "another cluster"
-    );
-    finish(None, &pair.target).await;
-    assert!(!is_trusted(&pair.source, &pair.target).await, "finished");
-    assert!(is_trusted(&pair.target, &pair.source).await, "the way back");
-}
-
-#[tokio::test]
 async fn a_follower_stops_at_a_finish_also_without_its_source() {
     for is_down in [false, true] {
         let pair = Pair::new();
@@ -201,14 +178,16 @@ async fn the_way_back_copies_only_new_records_whatever_append_fails() {
             assert_eq!(source.log(TOPIC).values(), all);
             assert_eq!(unread(&source, "old"), all[14..]);
             assert_eq!(unread(&source, "copies"), all[16..]);
-            assert_eq!(unread(&source, "new"), [52]);
+            assert_eq!(unread(&source, "new"), all[16..]);
         }
     }
 }
 
 #[tokio::test]
 async fn the_direction_changes_again_and_again() {
-    let pair = failed_over().await;
+    let pair = Pair::copied().await;
+    finish(None, &pair.target).await;
+    produce(&pair.target, &[50, 51, 52]);
     let mut sides = [&pair.target, &pair.source];
     let mut new = vec![50, 51, 52];
     for round in 0..5 {
@@ -238,7 +217,7 @@ async fn the_direction_changes_again_and_again() {
         }
         sides.reverse();
     }
-    assert_eq!(pair.source.log(TOPIC).values()[18..], new);
+    assert_eq!(pair.source.log(TOPIC).values()[16..], new);
 }
 
 #[tokio::test]
@@ -318,10 +297,11 @@ async fn a_copy_of_a_topic_without_an_id_is_continued_from_that_topic_only() {
     let pair = copied_without_id().await;
     for records in [3, 40] {
         let other = Memory::default();
+        other.id.set(pair.source.id.get());
         other.log(TOPIC).id = uuid::Uuid::nil().into();
         produce(&other, &vec![99; records]);
         let said = copy(&other, &pair.target, options()).await;
-        assert!(said.contains("a copy of another topic"), "{said}");
+        assert!(said.starts_with("error: the source"), "{said}");
     }
     // An upgrade gives the topic an id.
     pair.source.log(TOPIC).id = uuid::Uuid::new_v4().into();
@@ -357,21 +337,17 @@ async fn a_copy_is_not_resumed_behind_own_records_that_were_deleted() {
 
 #[tokio::test]
 async fn a_group_in_the_gap_behind_the_last_copy_gets_the_records_that_stayed_behind() {
-    let keeping = Options {
-        keep_offsets: true,
-        ..options()
-    };
-    let Pair { source, target } = Pair::new();
+    let Pair { source, target } = Pair::new().keeping(true);
     source.groups.take();
     commit(&source, "idle", END);
-    assert_eq!(copy(&source, &target, keeping).await, "");
+    assert_eq!(copy(&source, &target, options()).await, "");
     produce(&source, &[40, 41]);
     finish(None, &target).await;
     produce(&target, &[50, 51]);
     commit(&target, "busy", END + 1);
     assert!(!copy(&target, &source, options()).await.contains("error"));
     assert_eq!(unread(&source, "idle"), [40, 41, 50, 51]);
-    assert_eq!(unread(&source, "busy"), [51]);
+    assert_eq!(unread(&source, "busy"), [40, 41, 50, 51]);
 }
 
 #[tokio::test]
@@ -462,12 +438,16 @@ async fn a_source_that_was_restored_to_before_the_way_back_is_refused() {
     let Pair { source, target } = failed_over().await;
     assert!(!copy(&target, &source, options()).await.contains("error"));
     finish(Some(&target), &source).await;
-    assert_eq!(copy(&source, &target, options()).await, "");
+    let said = copy(&source, &target, options()).await;
+    assert!(
+        said.contains("offsets 31 to 32 were not replicated"),
+        "{said}"
+    );
     source.logs.borrow_mut().remove(super::CHECKPOINTS);
     source.log(TOPIC).end = END + 2;
     produce(&source, &[60, 61, 62, 63]);
     let said = copy(&source, &target, options()).await;
-    assert!(said.contains("would pass over"), "{said}");
+    assert!(said.contains("differs from its copy"), "{said}");
 }
 
 #[tokio::test]
@@ -517,14 +497,11 @@ async fn a_group_below_the_targets_start_is_raised_there_and_not_on_the_way_back
 }
 
 #[tokio::test]
-async fn a_finish_after_the_last_copy_has_expired_is_not_taken_for_a_loss() {
+async fn a_failback_is_refused_if_expired_records_of_others_were_taken_for_copies() {
     let pair = Pair::copied().await;
     produce(&pair.target, &[50, 51, 52, 53]);
     pair.target.log(TOPIC).start = COPIES + 3;
-    assert!(finish(None, &pair.target).await.has_expired);
+    finish(None, &pair.target).await;
     let said = copy(&pair.target, &pair.source, options()).await;
-    assert!(
-        said.contains("finished after its records had expired"),
-        "{said}"
-    );
+    assert!(said.contains("the target has lost records"), "{said}");
 }

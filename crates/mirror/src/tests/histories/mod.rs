@@ -16,7 +16,7 @@ use world::{Stage, World};
 
 /// Rare histories that are run beside the first 300. A change to [`step::history`] gives them other
 /// meanings.
-const RARE_SEEDS: [u64; 10] = [774, 902, 1208, 1334, 1406, 2647, 5881, 7448, 11_347, 11_849];
+const RARE_SEEDS: [u64; 2] = [1073, 1832];
 
 /// A broken promise, and how it came about.
 struct Breach {
@@ -30,8 +30,8 @@ impl Breach {
     }
 }
 
-async fn play(steps: &[Step]) -> Option<Breach> {
-    let stage = Stage::default();
+async fn play(seed: u64, steps: &[Step]) -> Option<Breach> {
+    let stage = Stage::new(step::kinds(seed));
     let verdict = async {
         let mut world = World::new(&stage);
         for step in steps {
@@ -46,10 +46,10 @@ async fn play(steps: &[Step]) -> Option<Breach> {
 }
 
 /// Leaves out each step without which the same promise is broken.
-async fn shrink(mut steps: Vec<Step>, mut breach: Breach) -> Breach {
+async fn shrink(seed: u64, mut steps: Vec<Step>, mut breach: Breach) -> Breach {
     for index in (0..steps.len()).rev() {
         let step = steps.remove(index);
-        match play(&steps).await {
+        match play(seed, &steps).await {
             Some(smaller) if smaller.kind() == breach.kind() => breach = smaller,
             _ => steps.insert(index, step),
         }
@@ -70,13 +70,13 @@ async fn no_history_breaks_a_promise() {
     let mut failed = BTreeMap::<_, Vec<_>>::new();
     for seed in seeds() {
         let steps = step::history(seed);
-        let Some(breach) = play(&steps).await else {
+        let Some(breach) = play(seed, &steps).await else {
             continue;
         };
         let alike = failed.entry(breach.kind().to_owned()).or_default();
         alike.push(seed);
         if alike.len() <= 3 {
-            let Breach { what, trace } = shrink(steps, breach).await;
+            let Breach { what, trace } = shrink(seed, steps, breach).await;
             println!("seed {seed}, {what}\n{trace}");
         }
     }

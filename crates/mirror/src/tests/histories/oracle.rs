@@ -11,6 +11,8 @@ pub(crate) type Verdict = Result<(), String>;
 pub(crate) struct Oracle {
     /// What each group has read in each partition, or found deleted.
     pub(crate) read: BTreeMap<(String, u32), BTreeSet<u64>>,
+    /// The groups that a drill has moved ahead in the standby.
+    pub(crate) drilled: BTreeSet<String>,
     /// Records of which a note has said that no copy takes them.
     left_out: BTreeSet<u64>,
 }
@@ -26,11 +28,10 @@ impl Oracle {
         let numbers = note.split(|it: char| !it.is_ascii_digit());
         let numbers = Vec::from_iter(numbers.filter_map(|it| it.parse::<u64>().ok()));
         let (site, index, offsets) = match numbers[..] {
-            [index, first, last] if note.contains("never got") => (target, index, first..last + 1),
-            [index, first, last] if note.contains("stayed behind") => {
+            [index, first, last] if note.contains("They stay") => (target, index, first..last + 1),
+            [index, first, last] if note.contains("were not replicated") => {
                 (source, index, first..last + 1)
             }
-            [index, next] if note.contains("deleted all of its") => (source, index, 0..next),
             _ => return,
         };
         let log = &site.logs()[usize::try_from(index).unwrap()];
@@ -39,8 +40,8 @@ impl Oracle {
     }
 
     /// At any time: no record is there twice, and no group is past one that it has not read.
-    pub(crate) fn check_site(&mut self, site: &Site, other: &Site) -> Verdict {
-        let (logs, others) = (site.logs(), other.logs());
+    pub(crate) fn check_site(&self, site: &Site, is_active: bool) -> Verdict {
+        let logs = site.logs();
         for (index, log) in logs.iter().enumerate() {
             let all = values(Some(log));
             if BTreeSet::from_iter(&all).len() < all.len() {
@@ -48,22 +49,16 @@ impl Oracle {
             }
         }
         for (group, commits) in &site.data.borrow().groups {
+            if !is_active && self.drilled.contains(group) {
+                continue;
+            }
             for (name, commit) in commits {
                 let index = name.partition as usize;
-                let read = (self.read.entry((group.clone(), name.partition))).or_default();
+                let read = self.read.get(&(group.clone(), name.partition));
                 for (offset, value) in logs[index].readable() {
-                    if offset >= commit.offset || read.contains(&value) {
-                        continue;
-                    }
-                    // A group that has read newer records passes over those that stayed behind.
-                    let has_stayed = !values(others.get(index)).contains(&value);
-                    let mut later = logs[index].records().into_iter().filter(|it| it.0 > offset);
-                    let is_ahead =
-                        read.last() > Some(&value) || later.any(|it| read.contains(&it.1));
-                    if !(has_stayed && is_ahead) {
+                    if offset < commit.offset && !read.is_some_and(|read| read.contains(&value)) {
                         return Err(format!("skipped: group {group} is past record {value}"));
                     }
-                    read.insert(value);
                 }
                 if commit.offset > logs[index].end {
                     return Err(format!("skipped: group {group} is past the end of {index}"));
@@ -107,7 +102,10 @@ impl Oracle {
                 // That is only an upper bound once the checkpoints of deleted copies are trimmed.
                 let all_read = self.read.get(&(group.clone(), name.partition));
                 let mut ahead = to.records().into_iter().filter(|it| it.0 >= copy.offset);
+                // Records that once stayed behind hold a group back, even if copied later.
+                let last = target.checkpoint(index);
                 if values(Some(from)) == values(Some(to))
+                    && last.is_some_and(|last| last.history.unshared.is_empty())
                     && ahead.any(|it| all_read.is_some_and(|all| all.contains(&it.1)))
                     && commit.offset >= from.start
                     && before(to, copy.offset.max(to.start)) < before(from, read)
@@ -119,13 +117,30 @@ impl Oracle {
         Ok(())
     }
 
-    /// After a copy with `--keep-offsets` into a target that had the partitions `before`.
-    pub(crate) fn check_offsets(source: &Site, target: &Site, before: &[Log]) -> Verdict {
-        for (index, (from, to)) in source.logs().iter().zip(target.logs()).enumerate() {
-            let (originals, end) = (from.records(), before.get(index).map_or(0, |it| it.end));
-            let mut new = to.records().into_iter().filter(|(at, _)| *at >= end);
-            if let Some((_, value)) = new.find(|it| !originals.contains(it)) {
-                return Err(format!("moved: record {value} has another offset"));
+    /// Between two Highwater clusters, unless somebody has asked for other offsets: a record has
+    /// the same offset in both.
+    pub(crate) fn check_offsets(east: &Site, west: &Site) -> Verdict {
+        for (ours, theirs) in east.logs().iter().zip(west.logs()) {
+            let theirs = theirs.records();
+            for (offset, value) in ours.records() {
+                if theirs.iter().any(|it| it.1 == value && it.0 != offset) {
+                    return Err(format!("moved: record {value} has another offset"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// After a promotion of such a cluster: no reader with an offset from the `former` cluster
+    /// skips a new record.
+    pub(crate) fn check_promoted(former: &Site, promoted: &Site) -> Verdict {
+        for (index, (old, new)) in former.logs().iter().zip(promoted.logs()).enumerate() {
+            let last = old.records().pop();
+            if last.is_some_and(|(offset, _)| offset >= new.end) {
+                return Err(format!(
+                    "reused: partition {index} continues at {}",
+                    new.end
+                ));
             }
         }
         Ok(())

@@ -2,7 +2,9 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use crate::checkpoint::Checkpoint;
 use crate::{
     Access, Bounds, Cluster, Commits, Config, Error, ErrorKind, Fetched, NewTopic, Partition,
     Producer, Result, Topic,
@@ -12,6 +14,7 @@ use bytes::{Buf, Bytes};
 use highwater_proto::batch::{
     BatchBuilder, BatchHeader, Compression, NewRecord, Records, set_position,
 };
+use highwater_proto::loss::{Loss, LossCause, Losses};
 use highwater_proto::{Offset, TopicId};
 use tokio::sync::Notify;
 
@@ -38,6 +41,7 @@ pub(crate) struct Log {
     pub(crate) start: u64,
     pub(crate) end: u64,
     batches: Vec<Stored>,
+    losses: Losses,
 }
 
 impl Log {
@@ -86,6 +90,19 @@ impl Log {
             self.end = first.header.base_offset.0.max(self.start);
         }
         self.batches.truncate(kept);
+        let before = std::mem::take(&mut self.losses);
+        for loss in before.iter().filter(|loss| loss.offsets.end <= self.end) {
+            self.losses.add(loss.clone());
+        }
+    }
+
+    /// Continues at `end`, as after an accepted loss.
+    pub(crate) fn skip_to(&mut self, end: u64) {
+        self.losses.add(Loss {
+            offsets: self.end..end,
+            cause: LossCause::Failure,
+        });
+        self.end = end;
     }
 
     fn store(&mut self, batch: &[u8], outcome: Outcome, epoch: i32) -> u64 {
@@ -123,17 +140,22 @@ impl Log {
 pub(crate) struct Data {
     pub(crate) topics: BTreeMap<String, (TopicId, Vec<Log>)>,
     pub(crate) groups: BTreeMap<String, Commits>,
+    /// The config `owner` of [`TOPIC`].
+    pub(crate) owner: Option<String>,
 }
 
 #[derive(Default)]
 pub(crate) struct Site {
+    pub(crate) id: &'static str,
+    /// Whether it is Highwater, or else Kafka.
+    pub(crate) is_native: bool,
     pub(crate) data: RefCell<Data>,
     /// The leader epoch of the next batches.
     pub(crate) epoch: Cell<i32>,
     /// Writes that succeed before the writer is killed.
     pub(crate) writes_left: Cell<Option<u32>>,
     pub(crate) kill: Notify,
-    producers: Cell<i64>,
+    pub(crate) producers: Cell<i64>,
 }
 
 impl Site {
@@ -154,14 +176,9 @@ impl Site {
     /// Trims a partition of [`TOPIC`] to `kept` offsets. Its own records are spared while a copy
     /// into it is not finished: the manual says that deleted ones pass for copies.
     pub(crate) fn trim_to(&self, index: usize, kept: u64) {
-        let data = self.data.borrow().clone();
-        let is_open = data.topics.get(CHECKPOINTS).is_some_and(|(_, logs)| {
-            let last = logs
-                .get(index % self.logs().len().max(1))
-                .and_then(|log| log.records().pop());
-            // A final checkpoint has version 3 and the flag 2.
-            last.is_none_or(|(_, head)| !matches!(head.to_be_bytes(), [3, 2 | 3, ..]))
-        });
+        let has_checkpoints = self.data.borrow().topics.contains_key(CHECKPOINTS);
+        let last = self.checkpoint(index % self.logs().len().max(1));
+        let is_open = has_checkpoints && last.is_none_or(|last| !last.link.is_promoted());
         self.change(index, |log| {
             let own = log
                 .batches
@@ -172,6 +189,14 @@ impl Site {
                 .start
                 .max(log.stable_end().saturating_sub(kept).min(limit));
         });
+    }
+
+    /// The last checkpoint of a partition.
+    pub(crate) fn checkpoint(&self, index: usize) -> Option<Checkpoint> {
+        let data = self.data.borrow();
+        let last = data.topics.get(CHECKPOINTS)?.1.get(index)?.batches.last()?;
+        let mut records = Records::open(last.bytes.clone(), usize::MAX).unwrap();
+        Checkpoint::decode(&records.next()?.unwrap().value?)
     }
 
     /// Creates a topic or adds partitions to it.
@@ -186,6 +211,7 @@ impl Site {
     pub(crate) fn delete(&self, name: &str) {
         let mut data = self.data.borrow_mut();
         data.topics.remove(name);
+        data.owner.take_if(|_| name == TOPIC);
         for commits in data.groups.values_mut() {
             commits.retain(|partition, _| *partition.topic != *name);
         }
@@ -212,6 +238,14 @@ impl Site {
 
 #[async_trait(?Send)]
 impl Cluster for Site {
+    async fn id(&self) -> Result<String> {
+        Ok(self.id.into())
+    }
+
+    fn is_native(&self) -> bool {
+        self.is_native
+    }
+
     async fn topic_names(&self) -> Result<Vec<String>> {
         Ok(self.data.borrow().topics.keys().cloned().collect())
     }
@@ -219,21 +253,54 @@ impl Cluster for Site {
     async fn topic(&self, name: &str) -> Result<Option<Topic>> {
         Ok(self.data.borrow().topics.get(name).map(|(id, logs)| Topic {
             name: name.into(),
+            cluster: self.id.into(),
             id: *id,
             partitions: logs.len().try_into().unwrap(),
         }))
     }
 
     async fn configs(&self, _: &str) -> Result<BTreeMap<String, Config>> {
-        Ok(BTreeMap::new())
+        let owner = self.data.borrow().owner.clone().map(|value| Config {
+            value,
+            is_override: true,
+        });
+        Ok(owner.map(|it| ("owner".into(), it)).into_iter().collect())
     }
 
     async fn create_topic(&self, topic: &NewTopic) -> Result<()> {
-        self.add_partitions(&topic.name, topic.partitions).await
+        if topic.validate_only {
+            return Ok(());
+        }
+        self.add_partitions(&topic.name, topic.partitions).await?;
+        if topic.name == TOPIC {
+            self.data.borrow_mut().owner = topic.configs.get("owner").cloned();
+        }
+        Ok(())
     }
 
-    async fn set_configs(&self, _: &str, _: &[(&str, Option<&str>)]) -> Result<()> {
-        unreachable!("no topic has configs")
+    async fn set_configs(&self, _: &str, changes: &[(&str, Option<&str>)]) -> Result<()> {
+        let [("owner", owner)] = changes else {
+            unreachable!("no topic has other configs");
+        };
+        self.admit_write().await;
+        self.data.borrow_mut().owner = owner.map(str::to_owned);
+        Ok(())
+    }
+
+    async fn losses(&self, partition: &Partition) -> Result<Losses> {
+        self.with(partition, |log| Ok(log.losses.clone()))
+    }
+
+    async fn skip(&self, partition: &Partition, offsets: Range<u64>) -> Result<bool> {
+        assert!(self.is_native);
+        self.admit_write().await;
+        self.with(partition, |log| {
+            if log.end != offsets.start {
+                return Err(Error::new(ErrorKind::Transient, "it ends elsewhere"));
+            }
+            log.skip_to(offsets.end);
+            Ok(true)
+        })
     }
 
     async fn add_partitions(&self, name: &str, total: u32) -> Result<()> {

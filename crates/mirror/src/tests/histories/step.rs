@@ -14,7 +14,7 @@ pub(crate) enum Role {
 pub(crate) struct Import {
     pub(crate) resume: bool,
     pub(crate) finish: bool,
-    pub(crate) keep_offsets: bool,
+    pub(crate) renumber: bool,
     /// It is killed after so many writes.
     pub(crate) cut: Option<u32>,
 }
@@ -30,6 +30,8 @@ pub(crate) enum Step {
     Decide(Role, Outcome),
     /// A group reads at most so many records of a partition, and commits.
     Read(&'static str, usize, usize),
+    /// The same in the standby, where it does not count as read.
+    Drill(&'static str, usize, usize),
     /// A partition keeps so many offsets.
     Trim(Role, usize, u64),
     AddPartition,
@@ -48,8 +50,10 @@ pub(crate) enum Step {
     Delete(bool),
     BackUp(Role),
     Restore(Role),
-    /// A partition loses so many batches. Its checkpoints stay.
+    /// A partition loses so many batches, and uses their offsets again. Its checkpoints stay.
     LoseTail(Role, usize, usize),
+    /// The same, but it skips their offsets, as Highwater does.
+    Recover(Role, usize, usize),
 }
 
 impl Step {
@@ -57,7 +61,11 @@ impl Step {
     pub(crate) fn is_damage(self) -> bool {
         matches!(
             self,
-            Self::Recreate | Self::Delete(_) | Self::Restore(_) | Self::LoseTail(..)
+            Self::Recreate
+                | Self::Delete(_)
+                | Self::Restore(_)
+                | Self::LoseTail(..)
+                | Self::Recover(..)
         )
     }
 }
@@ -82,13 +90,25 @@ impl Dice {
     }
 }
 
+/// Whether each of the two clusters is Highwater, or else Kafka.
+pub(crate) fn kinds(seed: u64) -> [bool; 2] {
+    match seed % 4 {
+        0 => [false, true],
+        1 => [false, false],
+        _ => [true, true],
+    }
+}
+
 /// Lost records are recognized only while both sides hold the last copies. So a history has either
 /// trims or losses.
 pub(crate) fn history(seed: u64) -> Vec<Step> {
     use Outcome::{Aborted, Committed, Open};
     use Role::{Active, Standby};
     let dice = &mut Dice(seed);
-    let (has_losses, has_deletions, keeps) = (dice.one_in(2), dice.one_in(4), dice.one_in(4));
+    let has_losses = dice.one_in(3);
+    let has_deletions = dice.one_in(5);
+    let renumbers = dice.one_in(3);
+    let skips = kinds(seed) == [true, true] && !dice.one_in(3);
     let length = 15 + dice.below(16);
     let mut steps = Vec::new();
     while steps.len() < length {
@@ -98,14 +118,14 @@ pub(crate) fn history(seed: u64) -> Vec<Step> {
         let import = Import {
             resume: dice.one_in(8),
             finish: false,
-            keep_offsets: keeps && !dice.one_in(3),
-            cut: dice.one_in(4).then(|| dice.pick(&[0, 1, 2, 3, 4, 6])),
+            renumber: renumbers && dice.one_in(2),
+            cut: dice.one_in(4).then(|| dice.pick(&[0, 1, 2, 3, 4, 6, 9])),
         };
         let finish = Import {
             finish: true,
             ..import
         };
-        steps.push(match dice.below(40) {
+        steps.push(match dice.below(42) {
             0..7 => Step::Produce(writer, partition, count),
             7..10 => {
                 let outcome = dice.pick(&[Committed, Aborted, Aborted, Open]);
@@ -116,16 +136,18 @@ pub(crate) fn history(seed: u64) -> Vec<Step> {
             16..21 => Step::Copy(Standby, import),
             21..24 => Step::Copy(Standby, finish),
             24 => Step::Copy(Active, import),
-            25..29 => Step::FailOver(dice.one_in(8).then(|| dice.pick(&[0, 1]))),
+            25..29 => Step::FailOver(dice.one_in(8).then(|| dice.pick(&[0, 1, 2, 4]))),
             29 => Step::AddPartition,
             30 => Step::Follow,
             31..34 => Step::Wait(dice.pick(&[2, 25])),
             34 if has_deletions => Step::Recreate,
             35 if has_deletions => Step::Delete(dice.one_in(2)),
+            36..40 if has_losses && skips => Step::Recover(side, partition, dice.below(3)),
             36 if has_losses => Step::BackUp(side),
             37 if has_losses => Step::Restore(side),
-            38 if has_losses => Step::LoseTail(side, partition, 1 + dice.below(3)),
-            36..39 => Step::Trim(side, partition, dice.pick(&[0, 1, 3])),
+            38 | 39 if has_losses => Step::LoseTail(side, partition, 1 + dice.below(3)),
+            36..40 => Step::Trim(side, partition, dice.pick(&[0, 1, 3])),
+            40.. if !has_losses => Step::Drill(dice.pick(&["a", "b"]), partition, 99),
             _ => continue,
         });
     }

@@ -4,16 +4,16 @@ use std::cell::RefCell;
 use std::fmt::Write;
 use std::time::Duration;
 
-use crate::{Cluster, Commit, ErrorKind, Event, Finish, Groups, Mirror, Options};
+use crate::{Cluster, Commit, ErrorKind, Event, Finish, Groups, Mirror, Offsets, Options};
 use futures::future::LocalBoxFuture;
 use highwater_proto::TopicPartition;
+use highwater_proto::loss::offset_after_unknown_end;
 
 use super::oracle::{Oracle, Verdict};
 use super::site::{CHECKPOINTS, Data, Outcome, Site, TOPIC};
 use super::step::{Import, Role, Step};
 
 /// What outlives the commands.
-#[derive(Default)]
 pub(crate) struct Stage {
     sites: [Site; 2],
     oracle: RefCell<Oracle>,
@@ -28,7 +28,12 @@ fn options(import: Import) -> Options {
     Options {
         follow: false,
         dry_run: false,
-        keep_offsets: import.keep_offsets,
+        offsets: if import.renumber {
+            Offsets::Renumber
+        } else {
+            Offsets::Default
+        },
+        replaces_access: false,
         resume: import.resume,
         prefix: String::new(),
         replicas: None,
@@ -46,6 +51,19 @@ fn describe(error: &crate::Error) -> Errors {
 }
 
 impl Stage {
+    pub(crate) fn new(are_native: [bool; 2]) -> Self {
+        let site = |id, is_native| Site {
+            id,
+            is_native,
+            ..Site::default()
+        };
+        Self {
+            sites: [site("east", are_native[0]), site("west", are_native[1])],
+            oracle: RefCell::default(),
+            trace: RefCell::default(),
+        }
+    }
+
     fn tell(&self, line: &str) {
         writeln!(self.trace.borrow_mut(), "{}", line.trim_end()).unwrap();
     }
@@ -66,9 +84,7 @@ impl Stage {
             Mirror::new(source, target, options.clone(), &report),
             [TOPIC.into()],
         );
-        if options.resume
-            && let Some((_, error)) = mirror.refusals(&topics).await.first()
-        {
+        if let Some((_, error)) = mirror.refusals(&topics).await.first() {
             return describe(error);
         }
         mirror.run(&topics).await;
@@ -82,6 +98,16 @@ impl Stage {
     async fn finish(&self, source: Option<&dyn Cluster>, to: usize) -> Errors {
         let options = options(Import::default());
         let finish = Finish::new(source, &self.sites[to], &options, &drop);
+        if source.is_some() {
+            match finish.measure(TOPIC).await {
+                Ok(endings)
+                    if endings
+                        .iter()
+                        .all(|it| it.was_finished || it.missing == Some(0)) => {}
+                Ok(_) => return "not complete".into(),
+                Err(error) => return describe(&error),
+            }
+        }
         match finish.topic(TOPIC).await {
             Ok(endings) if endings.iter().all(|it| it.missing.unwrap_or(0) == 0) => Errors::new(),
             Ok(_) => "finished but not complete".into(),
@@ -134,6 +160,9 @@ pub(crate) struct World<'a> {
     is_damaged: bool,
     /// Whether a producer may have written to the target of a copy.
     has_strays: bool,
+    /// Whether each cluster followed the other before the current step.
+    has_followed: [bool; 2],
+    /// Whether both clusters are Highwater, and nobody has asked for other offsets.
     keeps_offsets: bool,
 }
 
@@ -148,7 +177,8 @@ impl<'a> World<'a> {
             records: 0,
             is_damaged: false,
             has_strays: false,
-            keeps_offsets: false,
+            has_followed: [false; 2],
+            keeps_offsets: stage.sites.iter().all(|site| site.is_native),
         }
     }
 
@@ -164,13 +194,15 @@ impl<'a> World<'a> {
         let (stage, standby) = (self.stage, self.index(Role::Standby));
         stage.tell(&format!("{step:?}, // site {} is active", self.active));
         self.is_damaged |= step.is_damage();
-        self.keeps_offsets |= matches!(step, Step::Copy(_, import) if import.keep_offsets);
+        self.keeps_offsets &= !matches!(step, Step::Copy(_, import) if import.renumber);
         self.has_strays |= matches!(step, Step::Copy(Role::Active, _));
+        let follows = |site: &Site| site.checkpoint(0).is_some_and(|it| !it.link.is_promoted());
+        self.has_followed = stage.sites.each_ref().map(follows);
         match step {
             Step::Copy(role, import) => {
                 let to = self.index(role);
                 if self.import(to, import).await?.is_empty() && import.finish {
-                    self.active = to;
+                    self.switch_to(to)?;
                 }
             }
             Step::FailOver(cut) => {
@@ -179,7 +211,7 @@ impl<'a> World<'a> {
                     .await
                     .is_empty()
                 {
-                    self.active = standby;
+                    self.switch_to(standby)?;
                 }
             }
             Step::Follow => {
@@ -197,10 +229,32 @@ impl<'a> World<'a> {
         self.check_sites()
     }
 
+    /// The clients move to a cluster that was promoted.
+    fn switch_to(&mut self, to: usize) -> Verdict {
+        let sites = &self.stage.sites;
+        if sites[to].data.borrow().owner.is_some() {
+            return Err("fenced: the promoted topic refuses producers".into());
+        }
+        if std::mem::replace(&mut self.active, to) == to {
+            return Ok(());
+        }
+        self.stage.oracle.borrow_mut().drilled.clear();
+        // Repeating an earlier promotion leaves the records behind that came since.
+        let is_new = std::mem::take(&mut self.has_followed[to]);
+        if self.keeps_offsets && is_new && !self.is_damaged && !self.has_strays {
+            Oracle::check_promoted(&sites[1 - to], &sites[to])?;
+        }
+        Ok(())
+    }
+
     fn check_sites(&self) -> Verdict {
-        let ([east, west], mut oracle) = (&self.stage.sites, self.stage.oracle.borrow_mut());
-        oracle.check_site(east, west)?;
-        oracle.check_site(west, east)
+        let oracle = self.stage.oracle.borrow();
+        oracle.check_site(self.site(Role::Active), true)?;
+        oracle.check_site(self.site(Role::Standby), false)?;
+        if self.keeps_offsets {
+            Oracle::check_offsets(self.site(Role::Active), self.site(Role::Standby))?;
+        }
+        Ok(())
     }
 
     async fn wait(&mut self, ms: u64) {
@@ -215,15 +269,11 @@ impl<'a> World<'a> {
     async fn import(&self, to: usize, import: Import) -> Result<Errors, String> {
         let stage = self.stage;
         let (source, target) = (&stage.sites[1 - to], &stage.sites[to]);
-        let before = target.logs();
         let copy = stage.copy(to, options(import), import.finish);
         let errors = stage.run(to, import.cut, copy).await;
         self.check_sites()?;
         if errors.is_empty() {
             stage.oracle.borrow().check_copy(source, target)?;
-            if import.keep_offsets {
-                Oracle::check_offsets(source, target, &before)?;
-            }
             // Repeating a finish copies no groups.
             if !import.finish {
                 stage.oracle.borrow().check_groups(source, target)?;
@@ -250,7 +300,17 @@ impl<'a> World<'a> {
                     self.site(role).change(index, |log| log.decide(outcome));
                 }
             }
-            Step::Read(group, index, count) => self.read(group, index, count),
+            Step::Read(group, index, count) => self.read(Role::Active, group, index, count),
+            Step::Drill(group, index, count) => {
+                let last = standby.checkpoint(index % standby.logs().len().max(1));
+                let last = last.filter(|last| !last.link.is_promoted());
+                let follows = standby
+                    .checkpoint(0)
+                    .is_some_and(|it| !it.link.is_promoted());
+                if follows && last.is_some_and(|last| last.history.commits.contains_key(group)) {
+                    self.read(Role::Standby, group, index, count);
+                }
+            }
             Step::Trim(role, index, kept) => self.site(role).trim_to(index, kept),
             Step::AddPartition => active.extend(TOPIC, 3),
             Step::Recreate => {
@@ -274,12 +334,16 @@ impl<'a> World<'a> {
                 }
             }
             Step::LoseTail(role, index, batches) => self.lose_tail(role, index, batches),
+            Step::Recover(role, index, batches) => self.recover(role, index, batches),
             Step::Copy(..) | Step::FailOver(_) | Step::Follow | Step::Wait(_) => unreachable!(),
         }
     }
 
     fn produce(&mut self, role: Role, index: usize, count: u32, outcome: Outcome) {
         let site = self.site(role);
+        if site.data.borrow().owner.is_some() {
+            return;
+        }
         self.has_strays |= role == Role::Standby;
         for _ in 0..count {
             self.records += 1;
@@ -289,8 +353,8 @@ impl<'a> World<'a> {
         }
     }
 
-    fn read(&self, group: &str, index: usize, count: usize) {
-        let site = self.site(Role::Active);
+    fn read(&self, role: Role, group: &str, index: usize, count: usize) {
+        let site = self.site(role);
         let logs = site.logs();
         let Some(index) = index.checked_rem(logs.len()) else {
             return;
@@ -309,14 +373,25 @@ impl<'a> World<'a> {
             Some(None) => log.stable_end().max(from),
         };
         let mut oracle = self.stage.oracle.borrow_mut();
-        let read = oracle
-            .read
-            .entry((group.into(), name.partition))
-            .or_default();
-        let passed = log.records().into_iter().filter(|(at, _)| *at < offset);
-        read.extend(passed.map(|(_, value)| value));
+        if role == Role::Active {
+            let read = oracle.read.entry((group.into(), name.partition));
+            let passed = log.records().into_iter().filter(|(at, _)| *at < offset);
+            read.or_default().extend(passed.map(|(_, value)| value));
+        } else {
+            oracle.drilled.insert(group.into());
+        }
         let metadata = String::new();
         commits.insert(name, Commit { offset, metadata });
+    }
+
+    fn recover(&mut self, role: Role, index: usize, batches: usize) {
+        let site = self.site(role);
+        site.change(index, |log| {
+            let end = log.end;
+            log.lose(batches);
+            log.skip_to(offset_after_unknown_end(end, crate::context::now_ms()));
+        });
+        site.epoch.update(|epoch| epoch + 1);
     }
 
     /// The operator sets the groups back to the new end.
@@ -342,13 +417,18 @@ impl<'a> World<'a> {
         for _ in 0..8 {
             stage.tell(&format!("// {import:?} into site {to}"));
             let errors = self.import(to, import).await?;
-            let has_resumed = std::mem::take(&mut import).resume;
+            let before = std::mem::take(&mut import);
+            let has_resumed = before.resume;
             if errors.is_empty() && to != active {
                 return Ok(());
             } else if errors.is_empty() || errors.contains("is not finished") {
                 let ended = if errors.is_empty() { to } else { 1 - to };
                 stage.run(ended, None, stage.finish(None, ended)).await;
                 to = 1 - ended;
+            } else if errors.contains("add --renumber") && !before.renumber {
+                self.keeps_offsets = false;
+                import = before;
+                import.renumber = true;
             } else if errors.contains("add --resume") && !has_resumed {
                 import.resume = true;
             } else if errors.contains("--finish without --from") {
@@ -360,7 +440,6 @@ impl<'a> World<'a> {
             } else {
                 // The manual's limits: the target's producers have come before a finish.
                 self.is_damaged |= self.has_strays && errors.contains("start over");
-                self.is_damaged |= self.keeps_offsets && errors.contains("out of order");
                 break;
             }
         }

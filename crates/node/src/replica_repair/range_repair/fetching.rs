@@ -3,11 +3,13 @@
 use highwater_cluster::{exported, fetch_range};
 use highwater_controller::{Partition, ReplicaAssignment};
 use highwater_machines::HostedPartition;
+use highwater_partition::Command;
 use highwater_proto::BrokerId;
 use highwater_storage::{ExportedFrames, MissingFrames, RaftIndex};
 use tracing::debug;
 
 use super::{Progress, RangeRepairs, SegmentRepair, Setback, Source, on_disk};
+use crate::upkeep::tell;
 
 impl RangeRepairs {
     /// Fetches what `repair` lacks. The repair is lost with the outer error only.
@@ -79,6 +81,7 @@ impl RangeRepairs {
         for frames in with_loss {
             (repair, misfit) = offer(repair, frames, progress).await?;
             if misfit.is_none() {
+                begin_loss_epoch(here).await;
                 return Ok((repair, Ok(())));
             }
         }
@@ -153,6 +156,16 @@ impl RangeRepairs {
             }
             None => (Source::Unreachable, None),
         }
+    }
+}
+
+/// Has a leader that takes over another replica's loss skip one offset. That changes the loss
+/// epoch, which tells those who depend on the partition's records.
+async fn begin_loss_epoch(here: &HostedPartition) {
+    if here.shared.role().is_serving()
+        && let Err(error) = tell(here, Command::NoteLoss).await
+    {
+        debug!(partition = ?here, ?error, "a loss is left to the next leader");
     }
 }
 

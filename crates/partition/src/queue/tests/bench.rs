@@ -173,7 +173,10 @@ impl Bench {
         queues.describe(
             self.queue(),
             &self.config,
-            (moment.end, moment.now_ms),
+            (
+                moment.end.0.saturating_sub(self.queue().next().0),
+                moment.now_ms,
+            ),
             false,
             self.max_entries,
         )

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::super::lookup::{self, Ends, Lookup};
 use super::{Phase, Slot};
-use crate::runtime::Until;
+use crate::error::Result;
+use crate::runtime::{Until, loads};
 use crate::task::Input;
 use crate::time::{Now, TopicTime};
 
@@ -77,6 +78,29 @@ impl Slot {
                 self.input_ends = ends.high_watermarks;
             }
         }
+    }
+
+    /// Tells the repartition topics of `load_first` tables where their loads end.
+    pub(super) fn probe_loads(&mut self) -> Result<()> {
+        let Phase::Running(task) = &mut self.phase else {
+            return Ok(());
+        };
+        let waiting = task.inputs.iter_mut().filter(|it| it.awaits_load_end());
+        let Some(probe) = &mut self.load_probe else {
+            let topics: Vec<_> = waiting.map(|input| Arc::clone(&input.topic)).collect();
+            if !topics.is_empty() {
+                let asking = loads::ends(Arc::clone(&self.session), topics, self.id.partition);
+                self.load_probe = Some(Lookup::spawn(asking));
+            }
+            return Ok(());
+        };
+        if let Some(ends) = probe.answer() {
+            self.load_probe = None;
+            for (input, end) in waiting.zip(ends?) {
+                input.end_load_at(end);
+            }
+        }
+        Ok(())
     }
 
     /// Tells the inputs where their partitions end. Any first answer may follow an outage.

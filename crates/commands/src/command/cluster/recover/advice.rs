@@ -8,10 +8,9 @@ use crate::failure::Failure;
 /// How the operator finds out what a failed replica has left.
 const COMPARE: &str = "To see what a failed replica has lost, stop its broker, run \
     `highwater-broker repair --data-dir DIR`, and start it again";
-/// How one that would vote again after a repair is kept.
-const CHOOSE: &str = "To continue with one, add `--keep LOG` to this command. Repair it \
-    only afterwards: otherwise it votes beside the other replicas, which then differ from it or \
-    lose what it lacks";
+/// How a failed replica that is still in its place is kept.
+const CHOOSE: &str = "To continue with one, add `--keep LOG` to this command, and accept its \
+    loss with `highwater-broker repair`, in either order";
 /// How one that a rebuild has stopped is kept.
 const REPAIR: &str = "To continue with one that was being replaced, stop its broker and run \
     `highwater-broker repair --data-dir DIR --include-replicated --log LOG --accept-loss`. Start \
@@ -76,7 +75,7 @@ fn repair_advice(lost: &OfflinePartition) -> Option<(String, String)> {
         .filter(|_| lost.survivor.is_none())?;
     if lost.replicas.len() == 1 {
         let why = format!("broker {} is up, but its replica has failed", first.broker);
-        let remedy = "highwater cluster health says why it failed. If the log is damaged, its \
+        let remedy = "highwater cluster health says why it failed. If the log is corrupt, its \
                       finding LOG_DAMAGED names the highwater-broker repair that keeps the intact \
                       records";
         return Some((why, remedy.to_owned()));
@@ -158,8 +157,8 @@ pub(super) fn left_out(lost: &[OfflinePartition]) -> Option<String> {
     lines.first()?;
     Some(format!(
         "these replicas are not used, and stay as UNKNOWN_REPLICA. If the kept one is or was \
-         damaged, they may have records that it lacks: `--keep LOG` chooses one of them \
-         instead, but only before the recovery\n  {}",
+         corrupt, they may have records that it lacks: `--keep LOG` chooses one of them instead, \
+         but only before the recovery\n  {}",
         some_of(&lines, lines.len(), "\n  ")
     ))
 }

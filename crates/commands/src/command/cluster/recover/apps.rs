@@ -1,17 +1,17 @@
 //! What a recovery does to streams apps.
 //!
-//! An app commits its state, its offsets and its results together. A recovery sets only some of
-//! them back, and the app cannot tell, so the command halts it. Its plan may be among the
-//! partitions without a leader, so only the names and owners of topics are used to find it.
+//! An app halts by itself at a loss in its topics or offsets, so the command only names it
+//! beforehand. Its plan may be among the partitions without a leader, so only the names and owners
+//! of topics are used to find it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::{StreamExt, stream};
-use highwater_client::{Admin, Client, Error, OfflinePartition, Record};
+use highwater_client::{Admin, OfflinePartition};
 use highwater_proto::CollectTree as _;
 use highwater_proto::task::join_all;
-use highwater_streams_plan::{HALT_KEY, topics};
+use highwater_streams_plan::topics;
 use tokio::time::timeout;
 
 use super::groups::{AT_ONCE, PATIENCE};
@@ -23,12 +23,11 @@ const COORDINATOR_PATIENCE: Duration = Duration::from_secs(3);
 const HIDDEN: &str =
     "any streams app that uses these partitions and whose topics you may not describe";
 const REMEDY: &str = "\
-    Their state, offsets and outputs do not go back together. Stop each before the recovery, and \
-    afterwards do one of these, but no `group seek`:
+    Their state, offsets and outputs do not go back together, so they halt. Then run one of these:
   highwater app restore APP FILE           # if saved before the kept replicas fell behind
   highwater app reset APP --to earliest    # if its inputs still have all records
-Both write results again, which their readers get twice. If another app reads them, first see \
-    \"Streams apps\" on the manual's page about repair";
+  highwater app resume APP                 # to accept the loss
+The first two write results again, which their readers get twice";
 
 /// The apps that the partitions of a recovery belong to.
 #[derive(Debug, Default)]
@@ -130,44 +129,11 @@ impl Apps {
 
     fn is_hit(&self, app: &str, lost: &OfflinePartition) -> bool {
         if is_coordinator(lost) {
-            return self.unplaced.contains(app) || lost.groups.iter().any(|group| group == app);
+            return self.unplaced.contains(app) || lost.groups.iter().any(|it| it == app);
         }
         let is_set_aside = [topics::late(app), topics::dead(app)].contains(&lost.topic);
         let is_output = self.owner(&topics::watermarks(app, &lost.topic)) == Some(app);
         is_output || self.owner(&lost.topic) == Some(app) && !is_set_aside
-    }
-
-    /// Whether the recovery of one of these partitions is known to hit this app.
-    pub(super) fn is_hit_by_any(&self, app: &str, lost: &[OfflinePartition]) -> bool {
-        let mut hit = lost.iter().filter_map(|it| self.hit_by(it)).flatten();
-        hit.any(|it| it == app)
-    }
-
-    /// Keeps the apps that the recovery has hit from running on. Returns a note about each.
-    pub(super) async fn halt(
-        &self,
-        client: &Client,
-        recovered: &[OfflinePartition],
-    ) -> Vec<String> {
-        let hit = self
-            .names()
-            .filter(|app| self.is_hit_by_any(app, recovered));
-        let notes = hit.map(async |app| {
-            let problem = match timeout(PATIENCE, store_halt(client, app)).await {
-                Ok(Ok(())) => {
-                    return format!(
-                        "app {app} is halted until `app restore`, `app reset` or `app resume`"
-                    );
-                }
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("{} does not answer", topics::plan(app)),
-            };
-            format!(
-                "warning: app {app} could not be halted ({problem}), so it can go on with wrong \
-                 results. Stop it, and restore or reset it"
-            )
-        });
-        join_all(notes).await
     }
 
     /// Names the apps, and what makes their results right again.
@@ -203,13 +169,4 @@ impl Apps {
             String::from_iter(plans)
         ))
     }
-}
-
-async fn store_halt(client: &Client, app: &str) -> Result<(), Error> {
-    let producer = client.producer().override_owner().build()?;
-    let topic = topics::plan(app);
-    let cause = "a recovery has set back a part of its state, offsets or results";
-    let cause = serde_json::json!(cause).to_string();
-    let record = Record::to(&topic).key(HALT_KEY).value(&cause);
-    producer.send(record).await?.await.map(drop)
 }

@@ -58,7 +58,7 @@ impl Survivors {
             false => "",
         };
         Some(format!(
-            "{replica} is damaged{place}, which a recovery from it loses too.{others} After the \
+            "{replica} is corrupt{place}, which a recovery from it loses too.{others} After the \
              recovery, and before you add replicas, stop broker {broker} and run the `repair \
              --accept-loss` that `highwater cluster health` names"
         ))

@@ -32,8 +32,8 @@ impl From<&InterruptedTransaction> for TransactionRow {
 pub(super) fn unlisted(lost: &[OfflinePartition]) -> Option<String> {
     let is_in_doubt = |it: &OfflinePartition| it.is_lossy() && !it.has_all_transactions;
     lost.iter().any(is_in_doubt).then(|| {
-        "a coordinator does not answer, or a broker runs an older version, so transactions may be \
-         open that are not listed. If the commit of one was asked for, even without an answer, it \
+        "a coordinator does not respond, or a broker runs an older version, so transactions may be \
+         open that are not listed. If the commit of one was asked for, even without a response, it \
          can still succeed, and lacks what is lost"
             .to_owned()
     })

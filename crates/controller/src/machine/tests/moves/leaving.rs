@@ -131,7 +131,7 @@ fn a_drain_without_room_is_refused_or_waits_for_room() {
     let refused = (controller.image()).plan_decommission(BrokerId(1), &all_up, &disks);
     let refused = refused.unwrap_err().to_string();
     assert!(
-        refused.contains("room for partition 4 of topic `a`"),
+        refused.contains("space for partition 4 of topic `a`"),
         "{refused}"
     );
 
