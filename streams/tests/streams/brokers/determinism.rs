@@ -198,6 +198,12 @@ async fn send(cluster: &Cluster, inputs: &[Input]) {
     }
 }
 
+/// How many of the first inputs it takes to include a row of each table.
+fn rows_of_both_tables(inputs: &[Input]) -> usize {
+    let first_row = |table| inputs.iter().position(|it| it.topic == table).unwrap();
+    first_row("members").max(first_row("teams")) + 1
+}
+
 /// Closes the last windows, and compares all outputs with those of the loop.
 async fn finish_and_check(cluster: &Cluster, inputs: &[Input]) {
     let summary = cluster.run(programs()).await;
@@ -222,9 +228,13 @@ async fn a_live_run_with_a_restart_gives_the_results_of_a_plain_loop() {
     let cluster = cluster().await;
     let inputs = inputs();
     for half in inputs.chunks(inputs.len() / 2) {
+        // An app exits if it commits old events while their table is still empty. So both tables
+        // get a row before the app starts.
+        let (backlog, live) = half.split_at(rows_of_both_tables(half));
+        send(&cluster, backlog).await;
         let mut instance = cluster.start(programs()).await;
-        let mut sent = 0;
-        for few in half.chunks(30) {
+        let mut sent = backlog.len() as u64;
+        for few in live.chunks(30) {
             send(&cluster, few).await;
             sent += few.len() as u64;
             until(&mut instance, |status| status.summary.records == sent).await;
