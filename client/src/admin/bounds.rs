@@ -42,6 +42,10 @@ impl Admin {
     /// the others, call [`Admin::bounds`], which retries and reports errors.
     #[boxed]
     pub async fn available_bounds(&self, topic: &str, partitions: &[u32]) -> HashMap<u32, Bounds> {
+        let is_known = self.cluster.metadata().topic(topic).is_some();
+        if !is_known && self.cluster.refresh(&[topic.to_owned()]).await.is_err() {
+            return HashMap::new();
+        }
         let mut requests = Vec::new();
         let metadata = self.cluster.metadata();
         let topic_id = id_bytes(metadata.topic(topic).map(|known| known.id));

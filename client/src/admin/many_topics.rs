@@ -71,7 +71,7 @@ impl Admin {
                 names.push(name.clone());
             }
         }
-        let Some(any_topic) = topics.keys().next() else {
+        let Some(any_topic) = names_by_leader.values().flatten().next() else {
             return Ok(HashMap::new());
         };
         // The metadata of any topic has the addresses and states of all brokers.

@@ -1,5 +1,8 @@
 //! Where reading or trimming begins in each partition of a topic.
 
+use std::collections::HashMap;
+use std::time::Duration;
+
 use futures::{StreamExt as _, TryStreamExt as _};
 use highwater_client::{
     Admin, Bounds, Error, Losses, Offset, Reason, StartOffset, TopicId, Topology,
@@ -15,6 +18,38 @@ use crate::offset_spec::{HeldOffsets, OffsetSpec};
 
 /// Thousands at once would flood the brokers, above all when each retries during a failover.
 pub(crate) const LOOKUPS_AT_ONCE: usize = 128;
+/// How long to wait for the bounds of all partitions, before asking for each on its own. A
+/// partition that is down must not hold up the others.
+const PATIENCE_WITH_ALL: Duration = Duration::from_millis(200);
+
+/// The bounds of several partitions of a topic, which take one request for each leader.
+pub struct TopicBounds<'a> {
+    admin: &'a Admin,
+    topic: &'a str,
+    available: HashMap<u32, Bounds>,
+}
+
+impl<'a> TopicBounds<'a> {
+    /// Asks the leaders of `partitions`. A leader that fails is asked again in [`Self::of`].
+    pub async fn fetch(admin: &'a Admin, topic: &'a str, partitions: &[u32]) -> Self {
+        let fetching = admin.available_bounds(topic, partitions);
+        let available = timeout(PATIENCE_WITH_ALL, fetching).await;
+        Self {
+            admin,
+            topic,
+            available: available.unwrap_or_default(),
+        }
+    }
+
+    /// The bounds of one partition. Unless they were fetched, this retries and reports errors as
+    /// [`Admin::bounds`] does.
+    pub async fn of(&self, partition: u32) -> Result<Bounds, Error> {
+        match self.available.get(&partition) {
+            Some(bounds) => Ok(bounds.clone()),
+            None => self.admin.bounds(self.topic, partition).await,
+        }
+    }
+}
 
 /// A place in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,10 +104,11 @@ pub async fn find_without_reading(
     wanted: &[u32],
     spec: OffsetSpec,
 ) -> Result<Vec<Position>, Failure> {
-    let positions = partitions(admin, what, topic, wanted, "read")
-        .await?
-        .into_iter()
-        .map(|partition| find_one(admin, topic, partition, spec));
+    let partitions = partitions(admin, what, topic, wanted, "read").await?;
+    let bounds = &TopicBounds::fetch(admin, topic, &partitions).await;
+    let positions = partitions.into_iter().map(|partition| async move {
+        find_within(admin, topic, partition, bounds.of(partition).await?, spec).await
+    });
     let found = futures::stream::iter(positions).buffered(LOOKUPS_AT_ONCE);
     match found.try_collect().await {
         Ok(positions) => Ok(positions),

@@ -11,9 +11,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use highwater_client::{Bounds, Client, ConsumedRecord, Reason, StartOffset};
+use highwater_client::{Client, ConsumedRecord, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
-use highwater_commands::positions;
+use highwater_commands::positions::{self, TopicBounds};
 use highwater_formats::schemas::Decoded;
 use highwater_proto::SortIndirect as _;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -31,9 +31,6 @@ pub(super) const MAX_PARTITIONS: usize = 1024;
 const TIME: Duration = Duration::from_secs(5);
 /// How long a scan waits for its turn, and for the offsets of a partition.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How long a scan waits for the offsets of all partitions, before it asks for each on its own. A
-/// partition that is down must not hold up the others.
-const PATIENCE_WITH_ALL: Duration = Duration::from_millis(200);
 const MAX_SCANNED_BYTES: u64 = 64 << 20;
 /// Of what is taken, and of what one lane keeps. One record may exceed it.
 const MAX_TAKEN_BYTES: usize = 4 << 20;
@@ -249,11 +246,10 @@ impl Run<'_> {
     async fn begin_all(&self, cursor: &Cursor) -> Result<Vec<Lane>, Error> {
         let selection = self.scan.selection;
         let admin = self.client.admin();
-        let bounds = admin.available_bounds(&selection.topic, &selection.partitions);
-        let mut bounds = timeout(PATIENCE_WITH_ALL, bounds).await.unwrap_or_default();
+        let bounds = TopicBounds::fetch(&admin, &selection.topic, &selection.partitions).await;
         let lanes = selection.partitions.iter().map(|&partition| {
             let from = self.scan.place_of(partition, cursor);
-            self.begin(partition, bounds.remove(&partition), from)
+            self.begin(partition, &bounds, from)
         });
         let lanes = stream::iter(lanes).buffered(LOOKUPS_AT_ONCE);
         let lanes: Vec<_> = lanes.try_collect().await?;
@@ -264,16 +260,13 @@ impl Run<'_> {
     async fn begin(
         &self,
         partition: u32,
-        bounds: Option<Bounds>,
+        bounds: &TopicBounds<'_>,
         from: OffsetSpec,
     ) -> Result<Option<Lane>, Error> {
         let (scan, admin) = (self.scan, self.client.admin());
         let finding = async {
             let topic = &scan.selection.topic;
-            let bounds = match bounds {
-                Some(bounds) => bounds,
-                None => admin.bounds(topic, partition).await?,
-            };
+            let bounds = bounds.of(partition).await?;
             if scan.is_backward {
                 positions::find_within(&admin, topic, partition, bounds, from).await
             } else {

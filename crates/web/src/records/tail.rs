@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{ConsumedRecord, Reason};
 use highwater_commands::offset_spec::OffsetSpec;
-use highwater_commands::positions;
+use highwater_commands::positions::{self, TopicBounds};
 use highwater_formats::schemas::Decoded;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -86,13 +86,14 @@ impl Tail {
         };
         let (client, topic) = (&call.user.client, selection.topic);
         let admin = client.admin();
+        let bounds = &TopicBounds::fetch(&admin, &topic, &selection.partitions).await;
         let lookups = selection.partitions.iter().map(|partition| {
             let resumed = cursor.offsets.get(partition).copied();
             let from = resumed.map_or(from, OffsetSpec::At);
             let admin = &admin;
             let topic = &topic;
             async move {
-                let bounds = admin.bounds(topic, *partition).await?;
+                let bounds = bounds.of(*partition).await?;
                 super::find_start(admin, topic, *partition, bounds, from).await
             }
         });
