@@ -1,22 +1,18 @@
 //! Serves gRPC on listeners. Clients and peers share this one copy of the HTTP/2 server.
 
-use std::convert::Infallible;
-
 use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
-use http::{Request, Response};
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
 use tonic::transport::{Error, Server};
-use tower::util::BoxCloneService;
 
 use super::Listener;
+use super::direct::GrpcService;
 
 /// Serves the connections of `listeners`. Once `drain` is cancelled, the future accepts no more
 /// connections, and ends when the open ones have finished their calls.
 pub fn serve_grpc(
     server: Server,
-    service: BoxCloneService<Request<Body>, Response<Body>, Infallible>,
+    service: GrpcService,
     listeners: Vec<Listener>,
     drain: Option<CancellationToken>,
 ) -> BoxFuture<'static, Result<(), Error>> {
