@@ -87,11 +87,10 @@ settings! {
         /// value keeps the latency of the other producers lower. A higher value gives a fast
         /// producer more throughput on a disk with slow syncs.
         pub fair_share_bytes: usize = raft::Config::default().fair_share_bytes, in 4096..=1 << 40;
-        /// While batches smaller than 8 KiB keep arriving from several producers or leaders, a
-        /// shard processes them only once per this interval, so that they share a disk sync. This
-        /// saves CPU time and disk writes. On average it adds half of the interval to their
-        /// latency, and three times that delay with replication. With 0, each batch is processed
-        /// immediately.
+        /// Maximum time for which a shard collects batches of up to 32 KiB, so that they share a
+        /// disk sync. This saves CPU time and disk writes. The shard collects only while such
+        /// batches keep arriving, and for no longer than three syncs take. With 0, each batch is
+        /// processed immediately.
         pub gather_ms: u32 = 2, in 0..=100;
         /// Maximum bytes that one partition may have proposed but not yet committed. Further
         /// batches are rejected until the disk, or a majority of the replicas, catches up.

@@ -66,8 +66,8 @@ pub struct Config {
     pub mailbox_operations: usize,
     /// Bytes that one sender may add to one journal sync while other senders are active.
     pub fair_share_bytes: usize,
-    /// The shortest time between two turns with small batches, while several senders keep sending
-    /// them. With zero each is taken at once.
+    /// The longest round in which a shard collects batches, so that they share a sync. With zero
+    /// each is taken at once.
     pub gathering: Duration,
     /// How long a turn decides the commands of one group, or captures logs for a checkpoint. Turns
     /// are deterministic with zero (one step each) and [`Duration::MAX`].

@@ -2,8 +2,8 @@
 //!
 //! Waking the shard, syncing, and waking the connections cost many times what a small batch itself
 //! does. So while such batches keep arriving, from clients or from leaders, the shard takes its
-//! input in *rounds* of a fixed length, and sleeps in between. A large batch, or a request that is
-//! no batch, ends a round at once.
+//! input in *rounds*, and sleeps in between. A round lasts a few syncs, so a fast disk gives a fast
+//! acknowledgement. A large batch, or a request that is no batch, ends a round at once.
 //!
 //! Senders that wait for their answers would be slowed down by that. So the load is measured in
 //! *windows*, first without rounds. If it is lower with them, they end, and are tried ever more
@@ -15,12 +15,14 @@ use super::GroupId;
 use super::fair_queue::SenderId;
 
 /// A larger batch is worth its own turn.
-const SMALL_BYTES: usize = 8 << 10;
+pub(super) const SMALL_BYTES: usize = 8 << 10;
+/// The length of a round, in syncs.
+const ROUND_SYNCS: u32 = 3;
 /// Rounds begin if each would have this many small batches on average.
 const LEAST_BATCHES: u32 = 2;
 /// More inputs in a round would save next to nothing.
 const MOST_INPUTS: u32 = 64;
-/// The length of a window, in rounds.
+/// The length of a window, in rounds of the maximum length.
 const WINDOW_ROUNDS: u32 = 50;
 /// The part of the load that must remain with rounds.
 const LEAST_REMAINING: f64 = 0.85;
@@ -52,6 +54,8 @@ pub(super) enum Input {
 /// When the input in one shard's mailbox is due.
 #[derive(Debug)]
 pub(super) struct Gathering {
+    max_length: Duration,
+    /// The length of the rounds that begin now.
     length: Duration,
     /// When the round ends, and the inputs that wait for that.
     round: Option<(Instant, u32)>,
@@ -82,20 +86,31 @@ struct Load {
 }
 
 impl Gathering {
-    /// With rounds of this length; none if it is zero.
-    pub(super) fn new(length: Duration, now: Instant) -> Self {
+    /// With rounds of at most this length; none if it is zero.
+    pub(super) fn new(max_length: Duration, now: Instant) -> Self {
         Self {
-            length,
+            max_length,
+            length: max_length,
             round: None,
             load: Load::new(now),
-            window_ends: now + length * WINDOW_ROUNDS,
+            window_ends: now + max_length * WINDOW_ROUNDS,
             phase: Phase::Free(0),
             next_pause: 1,
         }
     }
 
+    /// Sizes the next rounds for a disk whose syncs usually take this long.
+    pub(super) fn set_sync_time(&mut self, sync_time: Duration) {
+        self.length = self.max_length.min(sync_time * ROUND_SYNCS);
+    }
+
+    /// How long input may wait for more.
+    pub(super) fn length(&self) -> Duration {
+        self.length
+    }
+
     pub(super) fn arrived(&mut self, input: Input, now: Instant) {
-        if self.length.is_zero() {
+        if self.max_length.is_zero() {
             return;
         }
         if now >= self.window_ends {
@@ -130,7 +145,7 @@ impl Gathering {
     }
 
     fn end_window(&mut self, now: Instant) {
-        self.window_ends = now + self.length * WINDOW_ROUNDS;
+        self.window_ends = now + self.max_length * WINDOW_ROUNDS;
         let (load, rates) = (&self.load, self.load.rates(now));
         let is_dense = self.length * load.small_batches >= (now - load.since) * LEAST_BATCHES;
         self.phase = match &mut self.phase {
@@ -268,6 +283,16 @@ mod tests {
             let [(_, without), (_, with)] = run(senders, 300);
             assert!(with * 100 >= without * 97, "{with} of {without}");
         }
+    }
+
+    #[test]
+    fn a_round_lasts_three_syncs_up_to_the_limit() {
+        let mut gathering = Gathering::new(Duration::from_millis(2), Instant::now());
+        let lengths = [100, 500, 1500].map(|sync_us| {
+            gathering.set_sync_time(Duration::from_micros(sync_us));
+            gathering.length().as_micros()
+        });
+        assert_eq!(lengths, [300, 1500, 2000]);
     }
 
     #[test]

@@ -17,6 +17,7 @@ use highwater_storage::{Error as StorageError, SlowKind, Store};
 
 use super::instruments::Instruments;
 use super::pauses::PauseWatch;
+use super::sync_time::SyncTime;
 
 /// How long a journal must be idle before its heartbeat: half of what storage allows, since
 /// idleness is noticed one period late at most.
@@ -48,6 +49,7 @@ pub(super) struct Journal {
     is_syncing: AtomicBool,
     /// Whether the last sync took [`SLOW_SYNC`] or longer.
     is_slow: AtomicBool,
+    sync_time: SyncTime,
     clock: Arc<SyncClock>,
     pauses: PauseWatch,
     /// Whether the journal thread looks after the heartbeat.
@@ -125,6 +127,7 @@ impl Journal {
             file_wanted: Condvar::new(),
             is_syncing: AtomicBool::new(false),
             is_slow: AtomicBool::new(false),
+            sync_time: SyncTime::default(),
             clock: Arc::default(),
             pauses: PauseWatch::new(),
             is_armed: AtomicBool::new(false),
@@ -315,6 +318,7 @@ impl Journal {
         let turns = synced.0.saturating_sub(before.0.max(measured));
         if turns > 0 {
             self.is_slow.store(took >= SLOW_SYNC, Ordering::Relaxed);
+            self.sync_time.record(took);
             let written = self.store.written_bytes();
             let measured = self.measured_bytes.swap(written, Ordering::Relaxed);
             let bytes = written.saturating_sub(measured);
@@ -325,6 +329,11 @@ impl Journal {
                 .record(SlowKind::Journal, took, detail);
         }
         Ok(())
+    }
+
+    /// How long the recent syncs took on average.
+    pub(super) fn usual_sync_time(&self) -> Duration {
+        self.sync_time.average()
     }
 
     /// Shows when the sync under way began.

@@ -46,6 +46,7 @@ mod mailbox;
 mod membership;
 mod message;
 mod pauses;
+mod refill;
 mod registry;
 mod replica;
 mod reply;
@@ -55,6 +56,7 @@ mod shards;
 mod snapshot;
 mod status;
 mod storage;
+mod sync_time;
 #[cfg(test)]
 mod testing;
 mod thread;

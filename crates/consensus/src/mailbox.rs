@@ -1,11 +1,12 @@
 //! The input queue of a shard.
 
 use std::sync::PoisonError;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::gathering::{Gathering, Input, Source};
 use super::machine::{Machine, Refusal};
 use super::message::PeerMessage;
+use super::refill::Refill;
 use super::request::{Request, ShardOperation};
 use super::{Config, Error};
 
@@ -58,6 +59,7 @@ pub(super) struct Mailbox<M: Machine> {
 struct State<M: Machine> {
     waiting: Inbox<M>,
     gathering: Gathering,
+    refill: Refill,
     held_messages: usize,
     held_bytes: usize,
     /// Whether the shard must run a turn even without input.
@@ -73,6 +75,8 @@ pub(super) struct Take {
     pub(super) operations_only: bool,
     /// Wait for input, but no longer than the timeout if there is one.
     pub(super) wait: Wait,
+    /// How long a sync usually takes, which determines the length of a round.
+    pub(super) sync_time: Duration,
 }
 
 /// How long to wait.
@@ -107,6 +111,7 @@ impl<M: Machine> Mailbox<M> {
             state: Mutex::new(State {
                 waiting: Inbox::default(),
                 gathering: Gathering::new(config.gathering, Instant::now()),
+                refill: Refill::default(),
                 held_messages: 0,
                 held_bytes: 0,
                 is_woken: false,
@@ -135,6 +140,7 @@ impl<M: Machine> Mailbox<M> {
             let input = request.sender.map_or(Input::Command, batch);
             state.waiting.queued_at.get_or_insert(now);
             state.waiting.requests.push(request);
+            state.refill.arrived(input);
             self.gather(state, input, now);
             return;
         };
@@ -218,31 +224,33 @@ impl<M: Machine> Mailbox<M> {
     /// and empty.
     pub(super) fn take(&self, inbox: &mut Inbox<M>, take: Take) -> bool {
         let mut state = self.state();
-        let now = loop {
-            let now = Instant::now();
+        state.gathering.set_sync_time(take.sync_time);
+        let length = state.gathering.length();
+        let mut now = Instant::now();
+        state.refill.extend(now + length);
+        loop {
             state.gathering.look(now);
+            state.refill.look(now);
             let is_there = state.is_woken
                 || state.has_operations()
                 || (state.has_work() && !take.operations_only);
             let deadline = match take.wait {
-                _ if is_there || state.is_closed => break now,
+                _ if is_there || state.is_closed => break,
                 Wait::Until(deadline) if deadline > now => Some(deadline),
-                Wait::No | Wait::Until(_) => break now,
+                Wait::No | Wait::Until(_) => break,
                 Wait::ForEver => None,
             };
             state.is_parked = true;
-            state = match deadline
-                .into_iter()
-                .chain(state.gathering.holds_until())
-                .min()
-            {
+            let holds = [state.gathering.holds_until(), state.refill.holds_until()];
+            state = match holds.into_iter().chain([deadline]).flatten().min() {
                 None => (self.came.wait(state)).unwrap_or_else(PoisonError::into_inner),
                 Some(deadline) => {
                     let waited = self.came.wait_timeout(state, deadline - now);
                     waited.unwrap_or_else(PoisonError::into_inner).0
                 }
             };
-        };
+            now = Instant::now();
+        }
         state.is_parked = false;
         state.is_woken = false;
         let count = match state.is_closed {
@@ -252,8 +260,12 @@ impl<M: Machine> Mailbox<M> {
         (inbox.operations).extend(state.waiting.operations.drain(..count));
         if (state.has_work() && !take.operations_only) || state.is_closed {
             std::mem::swap(&mut inbox.messages, &mut state.waiting.messages);
-            std::mem::swap(&mut inbox.requests, &mut state.waiting.requests);
-            inbox.queued_at = state.waiting.queued_at.take();
+            if state.has_due_requests() || state.is_closed {
+                std::mem::swap(&mut inbox.requests, &mut state.waiting.requests);
+                inbox.queued_at = state.waiting.queued_at.take();
+                let deadline = (!length.is_zero()).then(|| now + take.sync_time + length);
+                state.refill.taken(deadline);
+            }
             state.gathering.taken(now);
         }
         inbox.has_rounds = state.gathering.has_rounds();
@@ -270,10 +282,10 @@ impl<M: Machine> Mailbox<M> {
         true
     }
 
-    /// Wakes the shard for input that was queued, unless that waits for the end of a round.
+    /// Wakes the shard for input that was queued, unless that waits for more.
     fn gather(&self, mut state: MutexGuard<'_, State<M>>, input: Input, now: Instant) {
         state.gathering.arrived(input, now);
-        if state.gathering.holds_until().is_none() {
+        if state.has_work() {
             self.notify(state);
         }
     }
@@ -300,8 +312,13 @@ impl<M: Machine> State<M> {
 
     /// Whether messages or requests are due.
     fn has_work(&self) -> bool {
-        let is_empty = self.waiting.messages.is_empty() && self.waiting.requests.is_empty();
-        !is_empty && self.gathering.holds_until().is_none()
+        let has_input = !self.waiting.messages.is_empty() || self.has_due_requests();
+        has_input && self.gathering.holds_until().is_none()
+    }
+
+    /// Messages do not wait for a refill, because the responses of followers let it begin.
+    fn has_due_requests(&self) -> bool {
+        !self.waiting.requests.is_empty() && self.refill.holds_until().is_none()
     }
 }
 
@@ -323,6 +340,7 @@ mod tests {
     const NOW: Take = Take {
         operations_only: false,
         wait: Wait::No,
+        sync_time: Duration::from_hours(1),
     };
 
     fn mailbox(messages: usize, bytes: usize) -> Mailbox<Words> {
@@ -385,6 +403,7 @@ mod tests {
         let take = Take {
             operations_only: true,
             wait: Wait::ForEver,
+            ..NOW
         };
         assert!(mailbox.take(&mut inbox, take));
         assert_eq!((inbox.operations.len(), inbox.requests.len()), (2, 0));
@@ -421,7 +440,7 @@ mod tests {
 
     #[test]
     fn small_batches_that_gather_go_with_the_next_other_request() {
-        let length = std::time::Duration::from_secs(3600);
+        let length = Duration::from_hours(1);
         let mailbox = Mailbox::<Words>::new(&Config {
             gathering: length,
             ..Config::default()
@@ -444,14 +463,39 @@ mod tests {
     }
 
     #[test]
+    fn batches_wait_for_a_refill_until_it_is_complete_or_another_request_comes() {
+        let mailbox = mailbox(100, 1 << 20);
+        let send_and_take = |batches: usize, bytes: usize| {
+            for _ in 0..batches {
+                mailbox.send(Request {
+                    sender: Some(crate::SenderId::default()),
+                    ..request(bytes, Reply::once().0)
+                });
+            }
+            let mut inbox = Inbox::default();
+            mailbox.take(&mut inbox, NOW);
+            inbox.requests.len()
+        };
+        assert_eq!(send_and_take(2, 16 << 10), 2);
+        assert_eq!(send_and_take(4, 16 << 10), 0);
+        assert_eq!(send_and_take(1, 16 << 10), 5);
+        assert_eq!(send_and_take(1, 16 << 10), 0);
+        assert_eq!(send_and_take(1, 100), 2);
+        assert_eq!(send_and_take(2, 16 << 10), 2);
+        assert_eq!(send_and_take(1, 16 << 10), 0);
+        mailbox.close();
+        assert_eq!(send_and_take(0, 0), 1);
+    }
+
+    #[test]
     fn a_sender_wakes_a_shard_that_waits() {
         let mailbox = mailbox(10, 100);
         std::thread::scope(|scope| {
             let taken = scope.spawn(|| {
                 let mut inbox = Inbox::default();
                 let take = Take {
-                    operations_only: false,
                     wait: Wait::ForEver,
+                    ..NOW
                 };
                 mailbox.take(&mut inbox, take);
                 inbox.requests.len()

@@ -63,6 +63,7 @@ impl<M: Machine> Drop for Closing<M> {
         let take = Take {
             operations_only: false,
             wait: Wait::No,
+            sync_time: Duration::ZERO,
         };
         // Dropping late requests answers them.
         self.0.mailbox.take(&mut Inbox::default(), take);
@@ -102,6 +103,7 @@ impl<M: Machine> ShardThread<M> {
             let take = Take {
                 operations_only,
                 wait,
+                sync_time: self.journal.usual_sync_time(),
             };
             if !self.port.mailbox.take(&mut inbox, take) {
                 inbox.requests = self.fair_queue.drain();
