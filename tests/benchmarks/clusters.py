@@ -2,7 +2,7 @@
 
 import re
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -48,8 +48,13 @@ class Cluster:
 
 
 @contextmanager
-def highwater_cluster(folder: Path, program: Path, size: int) -> Iterator[Cluster]:
-    """Processes of a `highwater-broker` with its default settings."""
+def highwater_cluster(
+    folder: Path, program: Path, size: int, launcher: Sequence[str] = ()
+) -> Iterator[Cluster]:
+    """Processes of a `highwater-broker` with its default settings.
+
+    `launcher` precedes each command, such as `env` with variables.
+    """
     folder.mkdir()
     peers, kafka = ({broker: free_address() for broker in range(1, size + 1)} for _ in range(2))
     seeds = ",".join(f"{broker}@{address}" for broker, address in peers.items())
@@ -61,7 +66,7 @@ def highwater_cluster(folder: Path, program: Path, size: int) -> Iterator[Cluste
                 f"--listen {free_address()} --http-listen {free_address()} "
                 f"--peer-listen {peers[broker]} --kafka-listen {kafka[broker]}"
             )
-            process = Process(folder / f"{broker}.log", program, *flags.split())
+            process = Process(folder / f"{broker}.log", *launcher, program, *flags.split())
             brokers.append(running.enter_context(process))
         for process in brokers:
             process.wait_for_output("ready 127.0.0.1:")
@@ -69,7 +74,7 @@ def highwater_cluster(folder: Path, program: Path, size: int) -> Iterator[Cluste
 
 
 @contextmanager
-def kafka_cluster(folder: Path, size: int) -> Iterator[Cluster]:
+def kafka_cluster(folder: Path, size: int, launcher: Sequence[str] = ()) -> Iterator[Cluster]:
     """Topics have a replica on each broker, and a majority of them must be in sync."""
     folder.mkdir()
     settings: dict[str, object] = {
@@ -81,7 +86,7 @@ def kafka_cluster(folder: Path, size: int) -> Iterator[Cluster]:
     with ExitStack() as running:
         brokers = []
         for _, config in nodes:
-            command = [*JAVA, *SERVER_OPTIONS, "kafka.Kafka", config]
+            command = [*launcher, *JAVA, *SERVER_OPTIONS, "kafka.Kafka", config]
             brokers.append(running.enter_context(Process(config.parent / "kafka.log", *command)))
         for process in brokers:
             process.wait_for_output("Kafka Server started")
