@@ -19,6 +19,13 @@ const produce = (topic, body, query = "") =>
 const values = (records) => records.map((it) => it.value);
 const printed = async (line) => JSON.parse(await cluster.cli(`${line} --format json`));
 
+/** Repeats a read until every partition has answered in time. */
+const wholePage = (request, options) =>
+  until("a page of all partitions", async () => {
+    const page = await cluster.api(request, options);
+    return page.unavailable.length === 0 && page;
+  });
+
 /** Follows the cursor to the end. */
 async function readAll(topic, query) {
   const records = [];
@@ -298,7 +305,7 @@ test("records that were read ahead are those of a fresh read", async () => {
     range(count).map((n) => ({ key: `${n}`, value: `${n}`, timestamp: 1_700_000_000_000 + n })),
   );
   const page = (cursor, at) =>
-    cluster.api(`GET /topics/paged/records?limit=50${cursor && `&cursor=${cursor}`}`, { at });
+    wholePage(`GET /topics/paged/records?limit=50${cursor && `&cursor=${cursor}`}`, { at });
   const received = [];
   let cursor = "";
   let hasUsedReadAhead = false;
@@ -329,9 +336,9 @@ test("a record that arrives between two pages is merged by its timestamp", async
   const time = 1_700_000_000_000;
   await send(0, time, 1);
   await send(1, time, 10);
-  const { cursor } = await cluster.api("GET /topics/merged/records?limit=2");
+  const { cursor } = await wholePage("GET /topics/merged/records?limit=2");
   await send(0, time - 1000, 1);
-  const { records } = await cluster.api(`GET /topics/merged/records?limit=2&cursor=${cursor}`);
+  const { records } = await wholePage(`GET /topics/merged/records?limit=2&cursor=${cursor}`);
   assert.deepEqual(values(records), [`${time - 1000}`, `${time}`]);
   await cluster.api("DELETE /topics/merged");
 });

@@ -39,6 +39,7 @@ VARYING = {
     r"[\d.]+ (B|[KMGT]iB)\b": "SIZE",
     r"(?m)^ready 127\.0\.0\.1:751\d$": "ready BROKER",
     # Who has won an election, and in which epoch.
+    r"(?m)(?<=SIZE )(leader|voter)$": "CONTROLLER",
     r"(?m)^(\d) [23] \d+ (?=\d,\d,\d )": r"\1 LEADER EPOCH ",
 }
 # What the shell says of a killed job, and what a command says while it waits for a broker.

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from functools import partial
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Self
@@ -64,7 +65,7 @@ class Procedure:
         """Runs the commands of a step, which must exit with `status`. Returns all their output."""
         output = ""
         for command in self._commands(step):
-            result = self._attempt(command, values)
+            result = wait_for(command, partial(self._attempt_if_recovered, command, values))
             assert result.returncode == status, result
             output += result.stdout + result.stderr
         return output
@@ -78,6 +79,13 @@ class Procedure:
             return re.search(pattern, result.stdout + result.stderr)
 
         return wait_for(f"{pattern} from {command}", find)[0]
+
+    def _attempt_if_recovered(
+        self, command: str, values: dict[str, object]
+    ) -> CompletedProcess[str] | None:
+        """A recovery is complete only a moment after its command has returned."""
+        result = self._attempt(command, values)
+        return None if "is not complete: try again" in result.stderr else result
 
     def _commands(self, step: int) -> list[str]:
         assert self._steps[step], f"step {step} has no command"

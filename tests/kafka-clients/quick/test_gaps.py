@@ -79,7 +79,7 @@ def place(cluster: Highwater) -> None:
 def recover(cluster: Highwater, folder: Path) -> None:
     lose_disks(cluster, folder, 3, 4)
     cluster.start(2)
-    told(cluster, "cluster recover t --dry-run", "broker 2")
+    told(cluster, "cluster recover t --dry-run", r"broker 2 +0\.\.")
     cluster.cli("cluster recover t --yes")
 
 

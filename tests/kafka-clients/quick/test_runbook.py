@@ -442,6 +442,7 @@ def rejoin_the_seed(cluster: Highwater, heading: str) -> None:
         wait_until_down(cluster, 1)
         page.run(4, broker=1)
         cluster.start(1)
+        told(cluster, "cluster recover t --dry-run", r"broker 2 +0\.\.")
         page.run(5)
     assert read(cluster) == {0: "kept"}
 

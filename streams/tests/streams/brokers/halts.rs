@@ -71,6 +71,10 @@ async fn an_app_skips_no_record_after_the_recovery_of_its_input() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_app_halts_after_the_recovery_of_its_output() {
     let (cluster, _others) = cluster_after_recovery_of("out").await;
+    // The command returns before the kept replica has skipped its offsets.
+    let admin = cluster.client.admin();
+    let shows_loss = async || admin.losses("out", 0).await.is_ok_and(|it| !it.is_empty());
+    highwater_kit::until("the loss", shows_loss).await;
     let cause = "halted because out/0 may have lost records";
     cluster.assert_refused(counting(), cause).await;
     reset(&cluster, "earliest").await;

@@ -258,7 +258,11 @@ impl Repairable {
 
     async fn start_broker(&self) -> Broker {
         let builder = Broker::builder().data_dir(self.folder.path());
-        let builder = builder.configure(|config| config.groups.coordinators = 1);
+        let builder = builder.configure(|config| {
+            config.groups.coordinators = 1;
+            // A description waits this long for a repaired replica to show its loss.
+            config.fetch.leader_wait_ms = 10_000;
+        });
         builder.address(self.port.address()).start().await.unwrap()
     }
 
@@ -332,6 +336,10 @@ async fn a_stopped_app_halts_after_a_repair_of_its_offsets_and_can_be_resumed() 
     cluster.send(&["b"]).await;
     cluster.run(joining()).await;
     let admin = cluster.client.admin();
+    // A commit can return before its markers are written, and the copy must have them.
+    for topic in TOPICS {
+        admin.await_transactions(topic, 0).await.unwrap();
+    }
     admin
         .override_owner()
         .trim_partition("app-fold-moved", 0, None)
