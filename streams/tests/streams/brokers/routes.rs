@@ -1,4 +1,7 @@
 //! Upgrades of a stopped app that change where the events in its repartition topics go.
+//!
+//! The operators that fail take their events in arrival order. Otherwise a commit could move an
+//! event from the repartition topic into the operator's state before it fails.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -16,6 +19,7 @@ fn counting(only_firsts: bool, works: bool) -> App {
     let app = app();
     let events = app.stream(&text("in"));
     let firsts = events.key_by(String::clone).deduplicate(minutes(1));
+    let firsts = firsts.in_arrival_order();
     firsts.try_map(move |_| works.then_some(()).ok_or("a bad release"));
     let counted = if only_firsts { firsts } else { events };
     counted
@@ -50,6 +54,7 @@ async fn a_rollback_that_is_refused_for_unprocessed_events_can_follow_the_advice
         events.count().to(&Topic::json("out"));
         if is_new {
             let firsts = events.key_by(String::clone).deduplicate(minutes(1));
+            let firsts = firsts.in_arrival_order();
             let checked = firsts.try_map(move |it| works.then_some(it).ok_or("a crash"));
             checked.to(&Topic::text("firsts"));
         }
@@ -225,7 +230,8 @@ async fn an_output_neither_misses_nor_repeats_the_events_of_a_step_that_goes_or_
     let program = |only_firsts: bool, works: bool| {
         let app = app();
         let mut events = app.stream(&text("in")).key_by(String::clone);
-        events.fold((), move |(), _| assert!(works, "a bad release"));
+        let failing = events.fold((), move |(), _| assert!(works, "a bad release"));
+        failing.in_arrival_order();
         if only_firsts {
             events = events.deduplicate(minutes(1));
         }
