@@ -58,6 +58,18 @@ pub(super) async fn refusal(
             ))));
         }
     }
+    for (operator, state) in &draft.old.state {
+        if state.waits_for_frontier
+            && let Some(old) = Route::after(&draft.old, operator)
+            && let Some(new) = Route::after(&draft.stored, operator)
+            && let Some(conflict) = old.conflict_with(&new)
+            && holds_events(instance, &draft.old, operator).await?
+        {
+            return Ok(Some(Error::Incompatible(format!(
+                "events wait for their turn in `{operator}`, and this program {conflict}. {REMEDY}"
+            ))));
+        }
+    }
     Ok(None)
 }
 

@@ -18,6 +18,8 @@ pub(crate) struct Fingerprint<'a> {
     operators: BTreeMap<&'a str, &'a StepState>,
     /// By repartition topic, its [`Route::receivers`] and [`Route::stateless_after`].
     routes: BTreeMap<&'a str, (BTreeSet<Receiver<'a>>, Vec<&'a str>)>,
+    /// By operator in which events wait for the frontier, the receivers of its results.
+    waiting_routes: BTreeMap<&'a str, BTreeSet<Receiver<'a>>>,
 }
 
 #[derive(PartialEq, Eq)]
@@ -33,9 +35,15 @@ impl<'a> Fingerprint<'a> {
             stages: BTreeMap::new(),
             operators: BTreeMap::new(),
             routes: BTreeMap::new(),
+            waiting_routes: BTreeMap::new(),
         };
         for (name, state) in plan.state.iter().filter(|(_, state)| state.is_used) {
             fingerprint.operators.insert(name, state);
+            if state.waits_for_frontier
+                && let Some(route) = Route::after(plan, name)
+            {
+                fingerprint.waiting_routes.insert(name, route.receivers);
+            }
         }
         for stage in &plan.stages {
             let mut inputs = BTreeMap::new();
@@ -129,16 +137,24 @@ impl<'a> Route<'a> {
 
     /// Whether the results of a stateful operator of `plan` reach anything that `later` has too.
     pub(crate) fn feeds_later_plan(plan: &Plan, operator: &str, later: &Plan) -> bool {
-        let Some(operators) = operators(plan) else {
+        let Some(route) = Route::after(plan, operator) else {
             return false;
         };
+        route.receivers.iter().any(|receiver| receiver.is_in(later))
+    }
+
+    /// The route of the events that wait in a stateful operator. It has only their receivers.
+    pub(crate) fn after(plan: &'a Plan, operator: &str) -> Option<Self> {
+        let operators = operators(plan)?;
         let mut all = operators.iter();
-        let Some(start) = all.position(|it| it.is_stateful && it.name == operator) else {
-            return false;
-        };
+        let start = all.position(|it| it.is_stateful && it.name == operator)?;
         let after = reachable(&operators, start, |from, to| (from, to));
-        let receivers = receivers(&operators, &after);
-        receivers.iter().any(|receiver| receiver.is_in(later))
+        Some(Self {
+            plan,
+            receivers: receivers(&operators, &after),
+            stateless_before: Vec::new(),
+            stateless_after: Vec::new(),
+        })
     }
 
     /// What could go wrong if events that have come by this route went on by `next`.

@@ -47,6 +47,34 @@ async fn a_step_neither_misses_nor_repeats_the_events_on_their_way_to_another() 
 }
 
 #[tokio::test]
+async fn an_output_neither_misses_nor_repeats_the_events_that_wait_in_an_operator() {
+    let program = |writes_found: bool| {
+        let app = app();
+        let events = app.stream(&text("in"));
+        // The empty table holds the event back until a run to the end.
+        let rows = app.table(&text("rows").max_delay(Duration::MAX).starts_empty());
+        let found = events.with_table(&rows, |event, _| Some(event));
+        found.to(&Topic::text("found"));
+        let written = if writes_found { found } else { events };
+        written.to(&Topic::text("out"));
+        app
+    };
+    for writes_found in [false, true] {
+        let cluster = Cluster::new(1).await;
+        cluster.create("rows", 1).await;
+        cluster.send(&["a"]).await;
+        let mut old = cluster.start(program(writes_found)).await;
+        until(&mut old, |status| status.summary.records == 1).await;
+        old.stop().await.unwrap();
+        let reason = "wait for their turn in `with_table`, and this program would let `out` miss";
+        cluster.assert_refused(program(!writes_found), reason).await;
+        cluster.run(program(writes_found)).await;
+        cluster.run(program(!writes_found)).await;
+        assert_eq!(cluster.records("out").await.len(), 1);
+    }
+}
+
+#[tokio::test]
 async fn a_rollback_that_is_refused_for_unprocessed_events_can_follow_the_advice() {
     let program = |is_new: bool, works: bool| {
         let app = app().unreadable(OnUnreadable::Stop);
