@@ -11,7 +11,7 @@ use super::draft::{Draft, Survey};
 use super::{Instance, changelog, leftovers, retries};
 use crate::error::{Error, Result};
 use crate::steps::moved;
-use crate::topology::Route;
+use crate::topology::Flow;
 
 const REMEDY: &str = "Start the program that ran last and then this one beside it, so that those \
                       events are processed first. Or go back to a savepoint with `highwater app \
@@ -37,8 +37,10 @@ pub(super) async fn refusal(
     draft: &Draft,
     survey: &Survey,
 ) -> Result<Option<Error>> {
+    let old = Flow::of(&draft.old);
+    let new = Flow::of(&draft.stored);
     for input in repartition_topics(&draft.old) {
-        if let Some(conflict) = conflict(draft, input)
+        if let Some(conflict) = topic_conflict(draft, &old, &new, input)
             && has_events(instance, input, &survey.existing, &survey.commits).await?
         {
             return Ok(Some(Error::Incompatible(format!(
@@ -47,22 +49,9 @@ pub(super) async fn refusal(
             ))));
         }
     }
-    for operator in draft.removed_operators() {
-        if draft.old.state[&operator].waits_for_frontier
-            && Route::feeds_later_plan(&draft.old, &operator, &draft.stored)
-            && holds_events(instance, &draft.old, &operator).await?
-        {
-            return Ok(Some(Error::Incompatible(format!(
-                "events wait for their turn in `{operator}`, and this program lacks that operator, \
-                 so they would be lost. {REMEDY}"
-            ))));
-        }
-    }
     for (operator, state) in &draft.old.state {
         if state.waits_for_frontier
-            && let Some(old) = Route::after(&draft.old, operator)
-            && let Some(new) = Route::after(&draft.stored, operator)
-            && let Some(conflict) = old.conflict_with(&new)
+            && let Some(conflict) = operator_conflict(draft, &old, &new, operator)
             && holds_events(instance, &draft.old, operator).await?
         {
             return Ok(Some(Error::Incompatible(format!(
@@ -93,7 +82,7 @@ fn repartition_topics(plan: &stored::Plan) -> impl Iterator<Item = &Input> {
 }
 
 /// Why the new plan cannot go on with the events in a repartition topic of the stored plan.
-fn conflict(draft: &Draft, input: &Input) -> Option<String> {
+fn topic_conflict(draft: &Draft, old: &Flow<'_>, new: &Flow<'_>, input: &Input) -> Option<String> {
     let topic = &input.topic;
     if !draft.plan.can_read(topic, input.moved_format?) {
         return Some(
@@ -105,7 +94,25 @@ fn conflict(draft: &Draft, input: &Input) -> Option<String> {
             "gives operator `{operator}` behind it `in_time_order`"
         ));
     }
-    Route::of(&draft.old, topic)?.conflict_with(&Route::of(&draft.stored, topic)?)
+    let route = old.route_through(topic)?;
+    route.conflict_with(&new.route_through(topic)?)
+}
+
+/// Why the new plan cannot go on with the events that wait in an operator of the stored plan.
+fn operator_conflict(
+    draft: &Draft,
+    old: &Flow<'_>,
+    new: &Flow<'_>,
+    operator: &str,
+) -> Option<String> {
+    let route = old.route_after(operator)?;
+    match new.route_after(operator) {
+        Some(new_route) => route.conflict_with(&new_route),
+        None if route.feeds(&draft.stored) => {
+            Some("lacks that operator, so they would be lost".to_owned())
+        }
+        None => None,
+    }
 }
 
 async fn has_events(

@@ -37,10 +37,11 @@ impl<'a> Fingerprint<'a> {
             routes: BTreeMap::new(),
             waiting_routes: BTreeMap::new(),
         };
+        let flow = Flow::of(plan);
         for (name, state) in plan.state.iter().filter(|(_, state)| state.is_used) {
             fingerprint.operators.insert(name, state);
             if state.waits_for_frontier
-                && let Some(route) = Route::after(plan, name)
+                && let Some(route) = flow.route_after(name)
             {
                 fingerprint.waiting_routes.insert(name, route.receivers);
             }
@@ -50,7 +51,7 @@ impl<'a> Fingerprint<'a> {
             for input in &stage.inputs {
                 inputs.insert(&*input.topic, (input.partitions, input.moved_format));
                 if input.moved_format.is_some()
-                    && let Some(route) = Route::of(plan, &input.topic)
+                    && let Some(route) = flow.route_through(&input.topic)
                 {
                     let behind = (route.receivers, route.stateless_after);
                     fingerprint.routes.insert(&input.topic, behind);
@@ -113,13 +114,27 @@ pub(crate) struct Route<'a> {
     stateless_after: Vec<&'a str>,
 }
 
-impl<'a> Route<'a> {
-    /// `None` if the plan does not read the topic, or does not store how its operators connect.
-    pub(crate) fn of(plan: &'a Plan, topic: &str) -> Option<Self> {
-        let operators = operators(plan)?;
+/// How the operators of a stored plan connect.
+pub(crate) struct Flow<'a> {
+    plan: &'a Plan,
+    /// Empty if the plan does not store how its operators connect. It then has no routes.
+    operators: Vec<Operator<'a>>,
+}
+
+impl<'a> Flow<'a> {
+    pub(crate) fn of(plan: &'a Plan) -> Self {
+        Self {
+            plan,
+            operators: operators(plan).unwrap_or_default(),
+        }
+    }
+
+    /// The route of the events in a repartition topic. `None` if the plan does not read the topic.
+    pub(crate) fn route_through(&self, topic: &str) -> Option<Route<'a>> {
+        let operators = &self.operators;
         let source = operators.iter().position(|it| it.reads == Some(topic))?;
-        let after = reachable(&operators, source, |from, to| (from, to));
-        let before = reachable(&operators, source, |from, to| (to, from));
+        let after = reachable(operators, source, |from, to| (from, to));
+        let before = reachable(operators, source, |from, to| (to, from));
         let stateless = |indexes: &BTreeSet<usize>| {
             let all = indexes.iter().map(|index| &operators[*index]);
             let all = all.filter(|it| !it.is_stateful && it.reads.is_none() && !is_sink(it.kind));
@@ -127,34 +142,32 @@ impl<'a> Route<'a> {
             kinds.sort_unstable();
             kinds
         };
-        Some(Self {
-            plan,
-            receivers: receivers(&operators, &after),
+        Some(Route {
+            plan: self.plan,
+            receivers: receivers(operators, &after),
             stateless_before: stateless(&before),
             stateless_after: stateless(&after),
         })
     }
 
-    /// Whether the results of a stateful operator of `plan` reach anything that `later` has too.
-    pub(crate) fn feeds_later_plan(plan: &Plan, operator: &str, later: &Plan) -> bool {
-        let Some(route) = Route::after(plan, operator) else {
-            return false;
-        };
-        route.receivers.iter().any(|receiver| receiver.is_in(later))
-    }
-
     /// The route of the events that wait in a stateful operator. It has only their receivers.
-    pub(crate) fn after(plan: &'a Plan, operator: &str) -> Option<Self> {
-        let operators = operators(plan)?;
-        let mut all = operators.iter();
+    pub(crate) fn route_after(&self, operator: &str) -> Option<Route<'a>> {
+        let mut all = self.operators.iter();
         let start = all.position(|it| it.is_stateful && it.name == operator)?;
-        let after = reachable(&operators, start, |from, to| (from, to));
-        Some(Self {
-            plan,
-            receivers: receivers(&operators, &after),
+        let after = reachable(&self.operators, start, |from, to| (from, to));
+        Some(Route {
+            plan: self.plan,
+            receivers: receivers(&self.operators, &after),
             stateless_before: Vec::new(),
             stateless_after: Vec::new(),
         })
+    }
+}
+
+impl Route<'_> {
+    /// Whether the events reach anything that `later` has too.
+    pub(crate) fn feeds(&self, later: &Plan) -> bool {
+        self.receivers.iter().any(|receiver| receiver.is_in(later))
     }
 
     /// What could go wrong if events that have come by this route went on by `next`.

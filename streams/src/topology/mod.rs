@@ -20,7 +20,7 @@ use highwater_proto::batch::Record;
 
 pub(crate) use self::backfill::{Backfill, Copying, Transfer};
 pub(crate) use self::destinations::{Names, Routes, is_table_of_lookup, remembers};
-pub(crate) use self::fingerprint::{Fingerprint, Route};
+pub(crate) use self::fingerprint::{Fingerprint, Flow};
 pub(crate) use self::needs::{Loading, Needs};
 pub(crate) use self::ordering::{Ordering, Waits};
 pub(crate) use self::plan::{Plan, PlannedStep, RetryTopic, Stage, duplicate};
