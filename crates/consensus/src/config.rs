@@ -12,7 +12,7 @@ pub const TERM_LIMIT: u64 = 1 << 31;
 pub struct Config {
     /// Ticks without a message from the leader before a follower campaigns, excluding jitter.
     pub election_ticks: u32,
-    /// Ticks between two heartbeats of a leader.
+    /// Ticks between two heartbeats of a leader that sends no appends.
     pub heartbeat_ticks: u32,
     /// Exclusive upper bound of the random ticks added to a group's election timeout.
     pub election_jitter_ticks: u32,
@@ -189,7 +189,8 @@ impl Config {
             election_tick: self.election_ticks as usize,
             min_election_tick: self.election_ticks as usize,
             max_election_tick: self.election_ticks as usize + 1,
-            heartbeat_tick: self.heartbeat_ticks as usize,
+            // The group has its own timer, and drops the heartbeats that are not due.
+            heartbeat_tick: 1,
             pre_vote: true,
             check_quorum: true,
             read_only_option: raft::ReadOnlyOption::Safe,

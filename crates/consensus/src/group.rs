@@ -24,6 +24,7 @@
 
 mod check;
 mod commit_notices;
+mod heartbeats;
 mod idle;
 mod in_sync;
 mod leadership;
@@ -82,6 +83,7 @@ pub(super) struct Group {
     next_offset: Offset,
     unapplied: unapplied::Unapplied,
     followers: in_sync::Followers,
+    heartbeat_timer: heartbeats::HeartbeatTimer,
     /// The followers that need not hear of each commit at once.
     waivers: Vec<u64>,
     quiescence: quiescence::Quiescence,
@@ -162,6 +164,7 @@ impl Group {
             next_offset,
             unapplied: unapplied::Unapplied::default(),
             followers: in_sync::Followers::default(),
+            heartbeat_timer: heartbeats::HeartbeatTimer::default(),
             waivers: Vec::new(),
             quiescence: quiescence::Quiescence::default(),
             is_disk_stalled: false,
@@ -399,9 +402,8 @@ impl Group {
             self.tick_quiescence();
             self.tick_followers();
             self.tick_log_copies();
-        }
-        let is_due = leads || (self.clock.tick(&mut self.node.raft) && self.may_campaign());
-        if is_due {
+            self.tick_leader();
+        } else if self.clock.tick(&mut self.node.raft) && self.may_campaign() {
             self.node.tick();
         }
     }

@@ -44,6 +44,8 @@ pub(super) struct Cluster {
     time_slice: Option<Duration>,
     /// For nodes that are made from now on; `None`: the default, which no script reaches.
     log_copy_bytes: Option<u64>,
+    /// For nodes that are made from now on; `None`: a heartbeat at each tick.
+    heartbeat_ticks: Option<u32>,
 }
 
 /// Tells the news of a node how a word was answered.
@@ -73,6 +75,7 @@ impl Stage for Cluster {
                 self.quiesce_ticks = u32::try_from(command.number(0)?).unwrap_or(u32::MAX);
                 Ok(vec![])
             }
+            "heartbeat-ticks" => self.set_heartbeat_ticks(command),
             "hurried" => self.hurry(),
             "copies-above" => self.copy_above(command),
             "asleep" => self.asleep(command),
@@ -168,6 +171,13 @@ impl Cluster {
         Ok(vec![])
     }
 
+    /// `heartbeat-ticks 2`: the heartbeat interval of nodes that are made from now on.
+    fn set_heartbeat_ticks(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
+        let ticks = u32::try_from(command.number(0)?).map_err(|error| error.to_string())?;
+        self.heartbeat_ticks = Some(ticks);
+        Ok(vec![])
+    }
+
     /// `start 4 voters=1,2,3 learners=4`: starts one replica.
     fn start_one(&mut self, command: &Command<'_>) -> Result<Vec<String>, String> {
         let voters = listed(command, "voters")?;
@@ -191,6 +201,7 @@ impl Cluster {
     ) -> Result<Vec<String>, String> {
         let mut config = node::config(self.quiesce_ticks, self.time_slice);
         config.log_copy_bytes = self.log_copy_bytes.unwrap_or(config.log_copy_bytes);
+        config.heartbeat_ticks = self.heartbeat_ticks.unwrap_or(config.heartbeat_ticks);
         let compacts = self.compacts;
         let node = self
             .nodes
