@@ -6,7 +6,7 @@ use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Parser, Subcommand};
 use highwater_formats::Format;
 
-use crate::command::{bench, completion, consume, dev, man, produce, queue};
+use crate::command::{bench, completion, consume, copy, dev, man, produce, queue};
 use highwater_commands::broker_address::{self, Addresses};
 use highwater_commands::failure::Failure;
 use highwater_commands::login_options::LoginOptions;
@@ -134,6 +134,8 @@ pub(crate) enum Command {
     Produce(produce::Options),
     /// Print the records of a topic
     Consume(consume::Options),
+    /// Copy records to another topic exactly once, optionally filtered and reshaped
+    Copy(copy::Options),
     /// Run a command for each job in a queue, and manage dead letters
     #[command(subcommand)]
     Queue(queue::Command),
@@ -167,7 +169,11 @@ impl Command {
     /// Whether the command connects to running brokers.
     pub(crate) fn needs_brokers(&self) -> bool {
         match self {
-            Self::Produce(_) | Self::Consume(_) | Self::Queue(_) | Self::Bench(_) => true,
+            Self::Produce(_)
+            | Self::Consume(_)
+            | Self::Copy(_)
+            | Self::Queue(_)
+            | Self::Bench(_) => true,
             Self::Administer(command) => command.needs_brokers(),
             Self::Dev(_) | Self::Completion(_) | Self::Man(_) => false,
         }

@@ -73,17 +73,24 @@ impl ConsumeLimits {
 
     /// The maximum number of records to read; `None` if unbounded.
     pub(crate) fn total(&self) -> Option<u64> {
-        let held = self
-            .partitions
-            .iter()
-            .flatten()
-            .try_fold(0_u64, |held, range| {
-                Some(held.saturating_add(range.records?))
-            });
-        match (self.remaining, held) {
+        match (self.remaining, self.records_before_end()) {
             (Some(remaining), Some(held)) => Some(remaining.min(held)),
             (remaining, held) => remaining.or(held),
         }
+    }
+
+    /// The most records between the positions and the ends; `None` if there is no end.
+    pub(crate) fn records_before_end(&self) -> Option<u64> {
+        let mut ranges = self.partitions.iter().flatten();
+        ranges.try_fold(0_u64, |held, range| {
+            Some(held.saturating_add(range.records?))
+        })
+    }
+
+    /// Whether reading stops at the ends of the partitions.
+    pub(crate) fn has_end(&self) -> bool {
+        let mut ranges = self.partitions.iter().flatten();
+        ranges.next().is_some_and(|range| range.end.is_some())
     }
 
     /// Whether nothing more is wanted.
@@ -101,21 +108,20 @@ impl ConsumeLimits {
         self.range(partition).is_some_and(|range| range.is_open)
     }
 
-    /// Whether the record at `offset` of `partition` is wanted. Records of a partition are shown in
-    /// order.
-    pub(crate) fn take(&mut self, partition: u32, offset: u64) -> bool {
+    /// Whether the record at `offset` of `partition` is within the limits.
+    pub(crate) fn wants(&self, partition: u32, offset: u64) -> bool {
         if self.remaining == Some(0) {
             return false;
         }
-        let Some(range) = self.range(partition) else {
-            if self.wants_new
-                && let Some(remaining) = &mut self.remaining
-            {
-                *remaining -= 1;
-            }
-            return self.wants_new;
-        };
-        let is_wanted = offset >= range.from && range.end.is_none_or(|end| offset < end);
+        match self.range(partition) {
+            Some(range) => offset >= range.from && range.end.is_none_or(|end| offset < end),
+            None => self.wants_new,
+        }
+    }
+
+    /// The same, and counts the record if it is wanted. Records of a partition are shown in order.
+    pub(crate) fn take(&mut self, partition: u32, offset: u64) -> bool {
+        let is_wanted = self.wants(partition, offset);
         self.reach(partition, offset + 1);
         if is_wanted && let Some(remaining) = &mut self.remaining {
             *remaining -= 1;

@@ -9,8 +9,10 @@ mod command;
 mod command_line;
 mod consume_limits;
 mod early_timestamps;
+mod group_backlog;
 mod input;
 mod key_table;
+mod last_value;
 mod queue_backlog;
 
 use std::process::ExitCode;
@@ -23,7 +25,7 @@ use highwater_config::LogLevel;
 use tracing_subscriber::EnvFilter;
 
 use arguments::{Arguments, Command};
-use command::{bench, completion, consume, dev, man, produce, queue};
+use command::{bench, completion, consume, copy, dev, man, produce, queue};
 
 /// The commands and options of the program, from which their reference is generated.
 pub fn definition() -> clap::Command {
@@ -71,6 +73,7 @@ async fn run(command: Command, given: Given, context: &CommandContext) -> Result
         Command::Dev(options) => dev::run(options, context).await,
         Command::Produce(options) => produce::run(options, context).await,
         Command::Consume(options) => consume::run(options, context).await,
+        Command::Copy(options) => copy::run(options, context).await,
         Command::Queue(command) => queue::run(command, context).await,
         Command::Administer(command) => command.run(given, context).await,
         Command::Completion(options) => completion::run(&options),

@@ -1,26 +1,28 @@
 //! `highwater consume`: records are printed as they come.
 
+mod output;
+
 use std::io::{self, IsTerminal};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use futures::FutureExt;
-use highwater_client::{Client, Consumer, ConsumerBuilder, Isolation, Offset, Reason, StartOffset};
+use highwater_client::{Client, ConsumerBuilder, Isolation, Offset, Reason, StartOffset};
 use highwater_formats::Format;
+use highwater_formats::filtering::RecordFilter;
 use highwater_formats::format_string::FormatString;
-use highwater_formats::printer::{Form, Printer, Reader};
+use highwater_formats::printer::{Form, Printer};
 use highwater_formats::schemas::Decoding;
 use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 
+use self::output::{Output, Selection};
 use super::consume_group::{self, Job};
 use super::consume_queue;
-use super::printing::{
-    SKIP_DELETED, check_printable, decode, explain_reading, print_record, tell_of_skipped,
-};
+use super::printing::{SKIP_DELETED, explain_reading, parse_where, tell_of_skipped};
 use crate::broker_watch::{self, Activity};
 use crate::consume_limits::ConsumeLimits;
 use crate::key_table::{KeyScan, KeyTable};
+use crate::last_value::LastValue;
 use highwater_commands::context::CommandContext;
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
@@ -28,12 +30,9 @@ use highwater_commands::group_names;
 use highwater_commands::interrupts::Interrupts;
 use highwater_commands::last_records;
 use highwater_commands::offset_spec::{self, OffsetSpec};
-use highwater_commands::output_pipe::{is_stdout_a_file, is_stdout_a_pipe, reader_gone};
+use highwater_commands::output_pipe::is_stdout_a_pipe;
 use highwater_commands::positions::{self, Position};
 use highwater_commands::topic_names;
-
-/// At most this many buffered records are printed between two checks of signals and progress.
-const RECORDS_PER_TURN: u64 = 1024;
 
 /// Options of `highwater consume`.
 #[derive(Debug, Args)]
@@ -49,6 +48,10 @@ Examples:
   highwater consume flights -o @-1h -f '%T %k %v\\n'
   # Print one JSON object per record
   highwater consume flights -e --format json
+  # Search yesterday's records by their fields
+  highwater consume flights -o @yesterday --until @today --where \"carrier = 'UA' AND delay >= 15\"
+  # Print the latest value of one key
+  highwater consume orders --key ada --last
   # Read as a member of the consumer group billing
   highwater consume flights -g billing
   # Acquire and accept one record from a queue
@@ -69,6 +72,31 @@ pub(crate) struct Options {
     #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
     #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
+
+    /// Where to stop, in the same forms as --offset. The record there is not printed. Implies -e
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    #[arg(conflicts_with_all = ["group", "queue", "table"])]
+    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    until: Option<OffsetSpec>,
+
+    /// Print only records that match this SQL condition on the fields of the value, or on _key,
+    /// _value, _timestamp, _offset, _partition_id and header('NAME')
+    #[arg(long = "where", value_name = "CONDITION", conflicts_with = "queue")]
+    condition: Option<String>,
+
+    /// Print only records with this key
+    #[arg(
+        long,
+        value_name = "KEY",
+        allow_hyphen_values = true,
+        conflicts_with = "queue"
+    )]
+    key: Option<String>,
+
+    /// Print only the latest value of --key, or nothing if the key is deleted. Implies -e
+    #[arg(long, requires = "key")]
+    #[arg(conflicts_with_all = ["group", "table", "count", "condition"])]
+    last: bool,
 
     /// Read as a member of this consumer group, and commit the printed records. -o start, end or
     /// @TIME applies only to partitions without a committed offset
@@ -153,7 +181,7 @@ pub(crate) struct Options {
 
     /// Output template: %t topic, %p partition, %o offset, %k key, %v value, %h headers, %T
     /// timestamp, %% and escapes such as \n. %v{json}, %v{base64} and %v{hex} encode the value. To
-    /// copy records, use --format json instead [default: '%v\n']
+    /// save records, use --format json instead [default: '%v\n']
     #[arg(short = 'f', long = "template", value_name = "TEMPLATE")]
     template: Option<FormatString>,
 }
@@ -164,28 +192,24 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let what = format!("cannot consume topic \"{topic}\"");
     let form = options.form(context)?;
     options.check_output_for_queue(&what)?;
+    options.check_filter_for_table(&what)?;
+    let filter = parse_where(options.condition.as_deref(), options.key.as_deref())?;
     let named = (options.client_id.iter()).fold(context.client(), |it, id| it.client_id(id));
     let client = context.connect_by(named, &what).await?;
     let mut decoder = client.schemas().decoder();
     if let Some(name) = &options.message {
         decoder = decoder.prefer_message(name);
     }
+    let filter = RecordFilter::new(filter, decoder.clone());
     let decoding = options.decode.then(|| Decoding::new(decoder));
     if let Some(group) = options.group.as_ref().or(options.queue.as_ref()) {
-        let job = options.job(group, form, decoding);
+        let job = options.job(group, form, decoding, filter);
         return options.read_as_member(job, &what, &client, context).await;
     }
-    if let Some(remark) = options.offset.remark(Timestamp::now()) {
-        context.note(&remark);
-    }
-    let mut positions = options.positions(&client, &what).await?;
-    for position in &positions {
-        options.check_not_deleted(position, &what)?;
-        note_what_is_not_held(context, topic, position);
-    }
+    let mut positions = options.ranges(&client, &what, context).await?;
     let table = options.table(&client, &mut positions, &what).await?;
-    let mut limits = ConsumeLimits::new(&positions, options.count, options.exit);
-    let follows = options.partitions.is_empty() && !options.exit;
+    let mut limits = ConsumeLimits::new(&positions, options.count, options.has_end());
+    let follows = options.partitions.is_empty() && !options.has_end();
     if follows {
         limits = limits.and_new_partitions();
     }
@@ -196,21 +220,19 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let building = options.consumer(&client, &positions, &limits, follows);
     let built = building.build().await;
     let consumer = built.map_err(|error| explain(&what, &error))?;
-    let (progress, has_total) = (progress(&limits), limits.total().is_some());
-    let mut interrupts = Interrupts::listen_even_if_blocked()?;
-    let mut printer = Printer::new(io::stdout().lock(), form);
-    let activity = || activity(&progress, has_total);
-    let printing = print(
-        consumer,
-        topic,
+    let mut selection = Selection {
+        limits,
         table,
-        decoding,
-        &mut limits,
-        &mut printer,
-        &progress,
-    );
+        filter,
+        last_value: options.last.then(LastValue::default),
+    };
+    let (progress, has_total) = selection.progress();
+    let mut interrupts = Interrupts::listen_even_if_blocked()?;
+    let printer = Printer::new(io::stdout().lock(), form);
+    let mut output = Output::new(printer, decoding, &selection, &progress);
+    let activity = || activity(&progress, has_total);
     let printed = tokio::select! {
-        printed = printing => printed,
+        printed = output.print_all(consumer, topic, &mut selection) => printed,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(())
@@ -221,7 +243,14 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     };
     progress.finish();
     // What was read is worth printing, whatever ended the reading.
-    let flushed = printer.flush().map_err(Error::Write);
+    let flushed = output.flush();
+    for note in selection
+        .filter
+        .iter()
+        .flat_map(RecordFilter::take_last_notes)
+    {
+        context.note(&note);
+    }
     let printed = printed.and(flushed.map(|_reader| ()));
     printed.map_err(|error| error.explain(what))
 }
@@ -242,17 +271,6 @@ fn isolation() -> impl TypedValueParser<Value = Isolation> {
         "committed" => Isolation::Committed,
         _ => Isolation::Uncommitted,
     })
-}
-
-/// How far reading is. Shown only for a file: records in a pipe may reach the terminal.
-fn progress(limits: &ConsumeLimits) -> Progress {
-    if !is_stdout_a_file() {
-        return Progress::hidden();
-    }
-    match limits.total() {
-        Some(records) => Progress::of_items(records),
-        None => Progress::open_ended(),
-    }
 }
 
 impl Options {
@@ -309,7 +327,29 @@ impl Options {
         Form::Text(template.clone())
     }
 
-    fn job<'a>(&'a self, group: &'a str, form: Form, decoding: Option<Decoding>) -> Job<'a> {
+    /// A row that stops matching would get no line, so the printed table would keep its old value.
+    fn check_filter_for_table(&self, what: &str) -> Result<(), Failure> {
+        if !self.table || self.condition.is_none() || self.exit {
+            return Ok(());
+        }
+        let why = "with --table, --where would hide the change that takes a row out of the result";
+        Err(Failure::misuse(what, why)
+            .remedy("to print the rows that match now: -e")
+            .remedy("to follow them, copy them into a compacted topic: highwater copy --where"))
+    }
+
+    /// Whether the command ends when it has read the records that exist now.
+    fn has_end(&self) -> bool {
+        self.exit || self.last || self.until.is_some()
+    }
+
+    fn job<'a>(
+        &'a self,
+        group: &'a str,
+        form: Form,
+        decoding: Option<Decoding>,
+        filter: Option<RecordFilter>,
+    ) -> Job<'a> {
         Job {
             group,
             client_id: self.client_id.as_deref().unwrap_or("highwater"),
@@ -323,6 +363,7 @@ impl Options {
             skips_deleted: self.skip_deleted,
             form,
             decoding,
+            filter,
         }
     }
 
@@ -362,13 +403,45 @@ impl Options {
             .remedy(SKIP_DELETED))
     }
 
-    /// Where reading begins in each partition.
-    async fn positions(&self, client: &Client, what: &str) -> Result<Vec<Position>, Failure> {
+    /// Where reading begins in each partition. `--until` moves the ends of what they hold.
+    async fn ranges(
+        &self,
+        client: &Client,
+        what: &str,
+        context: &CommandContext,
+    ) -> Result<Vec<Position>, Failure> {
+        if let Some(remark) = self.offset.remark(Timestamp::now()) {
+            context.note(&remark);
+        }
+        let mut starts = self.positions(client, what, self.offset).await?;
+        for start in &starts {
+            self.check_not_deleted(start, what)?;
+            note_what_is_not_held(context, &self.topic, start);
+        }
+        let Some(until) = self.until else {
+            return Ok(starts);
+        };
+        if let Some(remark) = until.remark_as_end(Timestamp::now()) {
+            context.note(&remark);
+        }
+        let ends = self.positions(client, what, until).await?;
+        for (start, end) in starts.iter_mut().zip(ends) {
+            start.held.end = end.offset.clamp(start.held.start, start.held.end);
+        }
+        Ok(starts)
+    }
+
+    /// Finds `spec` in each selected partition.
+    async fn positions(
+        &self,
+        client: &Client,
+        what: &str,
+        spec: OffsetSpec,
+    ) -> Result<Vec<Position>, Failure> {
         let (admin, topic) = (client.admin().isolation(self.isolation), &self.topic);
         let mut found =
-            positions::find_without_reading(&admin, what, topic, &self.partitions, self.offset)
-                .await?;
-        if let OffsetSpec::FromEnd(count) = self.offset {
+            positions::find_without_reading(&admin, what, topic, &self.partitions, spec).await?;
+        if let OffsetSpec::FromEnd(count) = spec {
             let mut consumer = self.consumer_in_rack(client).skip_deleted();
             if self.skip_unreadable {
                 consumer = consumer.skip_unreadable(|_reported_when_printing| {});
@@ -467,87 +540,5 @@ fn note_what_is_not_held(context: &CommandContext, topic: &str, position: &Posit
             "{topic}/{partition}: offset {offset} does not exist yet; the next offset is {}",
             held.end
         ));
-    }
-}
-
-/// Why printing failed.
-enum Error {
-    Read(highwater_client::Error),
-    Write(io::Error),
-    Unprintable(Failure),
-    /// So many rows of a table were gone when their turn came.
-    RowsRemoved(usize),
-}
-
-impl Error {
-    fn explain(self, what: String) -> Failure {
-        match self {
-            Self::Read(error) => explain_reading(what, &error),
-            Self::Write(error) => Failure::new("cannot write to stdout", error),
-            Self::Unprintable(failure) => failure,
-            Self::RowsRemoved(rows) => {
-                let keys = counted(rows as u64, "key");
-                let why = format!("the table lacks {keys}, compacted away while it was printed");
-                Failure::new(what, why).remedy("try again, or leave out -e to get new values too")
-            }
-        }
-    }
-}
-
-/// Prints records within the limits. Output is buffered while more records are ready, and written
-/// when none is. The caller flushes the rest.
-async fn print(
-    mut consumer: Consumer,
-    topic: &str,
-    mut table: Option<KeyTable>,
-    decoding: Option<Decoding>,
-    limits: &mut ConsumeLimits,
-    printer: &mut Printer<impl io::Write>,
-    progress: &Progress,
-) -> Result<(), Error> {
-    let mut reader_gone = std::pin::pin!(reader_gone());
-    let mut headers = Vec::new();
-    while !limits.is_satisfied() {
-        let received = match consumer.recv_or_gap().now_or_never() {
-            Some(received) => received,
-            None => {
-                if printer.flush().map_err(Error::Write)? == Reader::Gone {
-                    return Ok(());
-                }
-                tokio::select! {
-                    received = consumer.recv_or_gap() => received,
-                    () = &mut reader_gone => return Ok(()),
-                }
-            }
-        };
-        let Some(mut received) = received.map_err(Error::Read)? else {
-            let position = |partition| consumer.position(topic, partition);
-            limits.reach_all(|partition| position(partition).map(|offset| offset.0));
-            continue;
-        };
-        if table.as_mut().is_some_and(|table| !table.shows(&received)) {
-            limits.reach(received.partition, received.offset + 1);
-            tokio::task::coop::consume_budget().await;
-            continue;
-        }
-        if !limits.take(received.partition, received.offset) {
-            continue;
-        }
-        if let Some(decoding) = &decoding {
-            decode(decoding, &mut received).await.map_err(Error::Read)?;
-        }
-        check_printable(&received, printer).map_err(Error::Unprintable)?;
-        let printed = print_record(&received, &mut headers, printer).map_err(Error::Write)?;
-        if printed == Reader::Gone {
-            return Ok(());
-        }
-        progress.advance(1);
-        if progress.position().is_multiple_of(RECORDS_PER_TURN) {
-            tokio::task::yield_now().await;
-        }
-    }
-    match table.map_or(0, |table| table.rows_left()) {
-        rows @ 1.. if limits.is_at_end() => Err(Error::RowsRemoved(rows)),
-        _ => Ok(()),
     }
 }

@@ -4,7 +4,6 @@
 //! A record is committed once the reader of stdout is done with it, as far as one can know:
 //! [`reader`] has the rule.
 
-mod backlog;
 mod reader;
 mod writer;
 
@@ -20,14 +19,15 @@ use highwater_client::{
     Client, ConsumedRecord, Error as ClientError, GroupConsumer, Header, Isolation, OffsetReset,
     Reason, Rebalance,
 };
+use highwater_formats::filtering::RecordFilter;
 use highwater_formats::printer::{Form, Printer};
 use highwater_formats::schemas::Decoding;
 use tokio::time::{sleep, timeout};
 
-use self::backlog::Backlog;
 use self::reader::Reader;
 use self::writer::Writer;
 use super::printing::{check_printable, decode, explain_reading, print_record, tell_of_skipped};
+use crate::group_backlog::Backlog;
 use highwater_commands::context::{CommandContext, tell};
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
@@ -54,10 +54,14 @@ pub(super) struct Job<'a> {
     pub(super) skips_deleted: bool,
     pub(super) form: Form,
     pub(super) decoding: Option<Decoding>,
+    /// Records that do not pass are committed without being printed. A queue has no filter.
+    pub(super) filter: Option<RecordFilter>,
 }
 
 /// The size of one write, if enough records are ready.
 const BATCH_BYTES: usize = 64 * 1024;
+/// The most records between two writes, so that a filter that passes few does not hold them back.
+const BATCH_RECORDS: usize = 1 << 16;
 /// How often to check the pipe reader's progress while records are outstanding.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait for the reader to take the last requested records. Most readers take them at
@@ -97,7 +101,7 @@ pub(super) trait Source {
     /// The next record, if it is ready.
     fn try_recv(&mut self) -> Result<Option<ConsumedRecord>, ClientError>;
 
-    /// Records are done in the order in which they came.
+    /// Without a filter, records are done in the order in which they came.
     fn done(&mut self, record: &ConsumedRecord);
 
     /// Whether [`Source::is_at_end`] is worth asking while no record comes.
@@ -155,10 +159,11 @@ pub(super) async fn run(
     client: &Client,
     context: &CommandContext,
 ) -> Result<(), Failure> {
-    let backlog = match job.exits_at_end {
-        true => Some(Backlog::find(client.admin().isolation(job.isolation), &job, what).await?),
-        false => None,
-    };
+    let mut backlog = None;
+    if job.exits_at_end {
+        let admin = client.admin().isolation(job.isolation);
+        backlog = Some(Backlog::find(admin, job.group, job.topic, job.offset, what).await?);
+    }
     let is_leaving = Arc::new(AtomicBool::new(false));
     let member = Member {
         consumer: join(&job, what, client, Arc::clone(&is_leaving)).await?,
@@ -184,9 +189,10 @@ pub(super) async fn drain(
 ) -> Result<(), Failure> {
     let mut interrupts = Interrupts::listen()?;
     let cannot_write = |error| Failure::new("cannot write to stdout", error);
-    let mut output = Output::start(job.form).map_err(cannot_write)?;
+    let mut output = Output::start(job.form, job.decoding).map_err(cannot_write)?;
+    let filter = job.filter.as_ref();
     let mut ended = tokio::select! {
-        ended = print(&mut source, job.count, job.decoding, &mut output) => ended,
+        ended = print(&mut source, job.count, filter, &mut output) => ended,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(End::Interrupted)
@@ -203,6 +209,9 @@ pub(super) async fn drain(
             "the reader closed the pipe and may not have used the last {owed} records: they are \
              not committed and will be delivered again; to read an exact number: -n COUNT"
         ));
+    }
+    for note in filter.into_iter().flat_map(RecordFilter::take_last_notes) {
+        context.note(&note);
     }
     let closed = source.close().await.map_err(Error::from);
     match ended.and(closed) {
@@ -221,25 +230,33 @@ fn end_of_writing(error: io::Error) -> Result<End, Error> {
     }
 }
 
+/// Where a group starts in partitions without a committed offset, by the option `-o`.
+pub(super) fn offset_reset(
+    start: OffsetSpec,
+    group: &str,
+    what: &str,
+) -> Result<OffsetReset, Failure> {
+    match start {
+        OffsetSpec::Start => Ok(OffsetReset::Earliest),
+        OffsetSpec::End => Ok(OffsetReset::Latest),
+        OffsetSpec::Time(timestamp_ms) => Ok(OffsetReset::Timestamp(timestamp_ms)),
+        _ => {
+            let why = "a group resumes at its committed offset; -o start, end or @TIME applies \
+                only to a new group";
+            Err(Failure::misuse(what, why).remedy(format!(
+                "to set its offsets: highwater group seek {group} --to OFFSET"
+            )))
+        }
+    }
+}
+
 async fn join(
     job: &Job<'_>,
     what: &str,
     client: &Client,
     is_leaving: Arc<AtomicBool>,
 ) -> Result<GroupConsumer, Failure> {
-    let reset = match job.offset {
-        OffsetSpec::Start => OffsetReset::Earliest,
-        OffsetSpec::End => OffsetReset::Latest,
-        OffsetSpec::Time(timestamp_ms) => OffsetReset::Timestamp(timestamp_ms),
-        _ => {
-            let why = "a group resumes at its committed offset; -o start, end or @TIME applies \
-                only to a new group";
-            return Err(Failure::misuse(what, why).remedy(format!(
-                "to set its offsets: highwater group seek {} --to OFFSET",
-                job.group
-            )));
-        }
-    };
+    let reset = offset_reset(job.offset, job.group, what)?;
     let mut builder = client
         .consumer()
         .isolation(job.isolation)
@@ -295,6 +312,7 @@ fn news(rebalance: &Rebalance, group: &str) -> String {
 /// Records being written to the reader of stdout.
 struct Output {
     printer: Printer<Gathered>,
+    decoding: Option<Decoding>,
     gathered: Gathered,
     headers: Vec<Header>,
     writer: Writer,
@@ -323,10 +341,11 @@ impl Gathered {
 }
 
 impl Output {
-    fn start(form: Form) -> io::Result<Self> {
+    fn start(form: Form, decoding: Option<Decoding>) -> io::Result<Self> {
         let gathered = Gathered::default();
         Ok(Self {
             printer: Printer::new(gathered.clone(), form),
+            decoding,
             gathered,
             headers: Vec::new(),
             writer: Writer::start()?,
@@ -334,10 +353,14 @@ impl Output {
         })
     }
 
-    fn print(&mut self, record: &ConsumedRecord) -> io::Result<()> {
+    async fn print(&mut self, record: &mut ConsumedRecord) -> Result<(), Error> {
+        if let Some(decoding) = &self.decoding {
+            decode(decoding, record).await?;
+        }
+        check_printable(record, &self.printer).map_err(Error::Unprintable)?;
         let before = self.gathered.len();
-        print_record(record, &mut self.headers, &mut self.printer)?;
-        self.printer.flush()?;
+        print_record(record, &mut self.headers, &mut self.printer).map_err(Error::Write)?;
+        self.printer.flush().map_err(Error::Write)?;
         self.reader.print(record, self.gathered.len() - before);
         Ok(())
     }
@@ -381,7 +404,7 @@ impl Output {
 async fn print(
     source: &mut impl Source,
     count: Option<u64>,
-    decoding: Option<Decoding>,
+    filter: Option<&RecordFilter>,
     output: &mut Output,
 ) -> Result<End, Error> {
     let mut reader_gone = pin!(reader_gone());
@@ -396,30 +419,17 @@ async fn print(
                 continue;
             }
         };
-        let mut next = Ok(Some(received));
-        while let Ok(Some(received)) = &mut next {
-            if let Some(decoding) = &decoding
-                && let Err(error) = decode(decoding, received).await
-            {
-                next = Err(error.into());
-                break;
-            }
-            if let Err(failure) = check_printable(received, &output.printer) {
-                next = Err(Error::Unprintable(failure));
-                break;
-            }
-            output.print(received).map_err(Error::Write)?;
-            remaining -= 1;
-            next = match remaining > 0 && output.gathered.len() < BATCH_BYTES {
-                true => source.try_recv().map_err(Error::from),
-                false => Ok(None),
-            };
-        }
+        let gathered = gather(received, source, filter, output, &mut remaining).await;
         if let Err(error) = output.write().await {
             return end_of_writing(error);
         }
         output.settle(source, false);
-        next?;
+        gathered?;
+        if !source.has_end() {
+            for note in filter.into_iter().flat_map(RecordFilter::take_new_notes) {
+                tell(&format!("{note}\n"));
+            }
+        }
     }
     let give_up_at = Instant::now() + FETCH_TIME;
     while output.writer.unread_bytes().is_some_and(|bytes| bytes > 0) && Instant::now() < give_up_at
@@ -435,4 +445,32 @@ async fn print(
         return Ok(End::ReaderGone);
     }
     Ok(End::Complete)
+}
+
+/// Formats `first` and the records after it that are ready, up to the size of one write.
+async fn gather(
+    first: ConsumedRecord,
+    source: &mut impl Source,
+    filter: Option<&RecordFilter>,
+    output: &mut Output,
+    remaining: &mut u64,
+) -> Result<(), Error> {
+    let mut next = Some(first);
+    let mut received_records = 0;
+    while let Some(mut record) = next.take() {
+        if let Some(filter) = filter
+            && !filter.passes(&record).await?
+        {
+            source.done(&record);
+        } else {
+            output.print(&mut record).await?;
+            *remaining -= 1;
+        }
+        received_records += 1;
+        let is_full = output.gathered.len() >= BATCH_BYTES || received_records == BATCH_RECORDS;
+        if *remaining > 0 && !is_full {
+            next = source.try_recv()?;
+        }
+    }
+    Ok(())
 }

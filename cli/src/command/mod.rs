@@ -5,6 +5,7 @@ pub(crate) mod completion;
 pub(crate) mod consume;
 mod consume_group;
 mod consume_queue;
+pub(crate) mod copy;
 pub(crate) mod dev;
 pub(crate) mod man;
 mod printing;

@@ -6,6 +6,7 @@ use highwater_client::{ConsumedRecord, Header, Reason};
 use highwater_commands::context::tell;
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
+use highwater_filter::Filter;
 use highwater_formats::Record;
 use highwater_formats::printer::{Printer, Reader};
 use highwater_formats::schemas::Decoding;
@@ -29,6 +30,21 @@ pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> 
         None if error.reason() == Reason::OffsetOutOfRange => failure.remedy(SKIP_DELETED),
         None => failure,
     }
+}
+
+/// The filter of the options `--where` and `--key`.
+pub(super) fn parse_where(condition: Option<&str>, key: Option<&str>) -> Result<Filter, Failure> {
+    let mut filter = Filter::default();
+    if let Some(key) = key {
+        filter.require_key(key.to_owned());
+    }
+    if let Some(condition) = condition {
+        filter.require(condition).map_err(|error| {
+            Failure::misuse("cannot use --where", error)
+                .remedy("write the condition as in SQL: --where \"region = 'EU' AND total > 100\"")
+        })?;
+    }
+    Ok(filter)
 }
 
 /// Reports a skipped batch to the user.

@@ -55,8 +55,8 @@ Examples:
   # Encode JSON or CSV with a schema from the registry
   highwater produce orders --schema orders-value < orders.jsonl
   highwater produce orders orders.csv --format csv --schema orders-value
-  # Copy a topic
-  highwater consume a -e --format json | highwater produce b --format json")]
+  # Load a dump that `consume --format json` has written
+  highwater produce orders dump.jsonl --format json")]
 pub(crate) struct Options {
     /// Name of the topic
     #[arg(value_name = "TOPIC", add = topic_names::completer())]

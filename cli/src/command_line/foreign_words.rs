@@ -72,6 +72,7 @@ const WORDS: &[(&str, &str, Meaning)] = &[
     ("consume", "--num|--max-messages|-c", Same("--count")),
     ("consume", "--from-beginning|--all", Same("-o start")),
     ("consume", "--partition", Same("--partitions")),
+    ("consume|copy", "--filter", Same("--where")),
     ("consume", "--property|-K", Tip(r"to print keys: -f '%k %v\n'")),
     ("consume", "--timeout-ms", Tip("to stop at the end of the topic: -e")),
     ("consume", "NAME|-r|--regex|--include", Tip("consume reads one topic: start one for each")),

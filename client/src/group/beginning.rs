@@ -35,9 +35,9 @@ pub(super) fn note(partitions: u32) -> String {
     format!("{NOTE}{partitions}")
 }
 
-/// The number in a note.
+/// The number in a note, which is the first line of an offset's metadata.
 fn noted(text: &str) -> Option<u32> {
-    text.strip_prefix(NOTE)?.parse().ok()
+    text.lines().next()?.strip_prefix(NOTE)?.parse().ok()
 }
 
 /// How many partitions a topic had when the group began with it.
@@ -93,6 +93,7 @@ mod tests {
     fn a_note_is_read_by_every_version() {
         assert_eq!(note(12), "partitions at first: 12");
         assert_eq!(noted("partitions at first: 12"), Some(12));
+        assert_eq!(noted("partitions at first: 12\na label"), Some(12));
         for other in ["", "12", "partitions at first: ", "partitions at first: x"] {
             assert_eq!(noted(other), None, "{other:?}");
         }

@@ -31,6 +31,7 @@ pub struct GroupConsumerBuilder {
     commits_done: bool,
     listener: Option<Listener>,
     start_lookup: Option<StartLookup>,
+    offset_label: Option<String>,
 }
 
 impl std::fmt::Debug for GroupConsumerBuilder {
@@ -64,6 +65,7 @@ impl GroupConsumerBuilder {
             commits_done: false,
             listener: None,
             start_lookup: None,
+            offset_label: None,
         }
     }
 
@@ -134,6 +136,13 @@ impl GroupConsumerBuilder {
     pub fn exactly_once(mut self) -> Self {
         self.settings.is_transactional = true;
         self.commit_done().no_auto_commit()
+    }
+
+    /// Adds this line to the metadata of each offset that the member commits.
+    #[doc(hidden)] // For our own tools.
+    pub fn offset_label(mut self, label: &str) -> Self {
+        self.offset_label = Some(label.to_owned());
+        self
     }
 
     /// How long the group waits for a heartbeat before it removes the member and gives its
@@ -320,7 +329,8 @@ impl GroupConsumerBuilder {
             ));
         }
         let runtime = crate::cluster::current_runtime()?;
-        let shared = Arc::new(Shared::new(Membership::new(self.settings.clone())));
+        let membership = Membership::new(self.settings.clone());
+        let shared = Arc::new(Shared::new(membership, self.offset_label.clone()));
         let task = Task {
             slot: self.cluster.member_slot(),
             shared: Arc::clone(&shared),

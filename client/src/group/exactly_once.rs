@@ -6,7 +6,7 @@ use highwater_proto::{Reason, TopicPartition};
 
 use super::membership::{Owned, is_removal};
 use super::{GroupConsumer, MemberHandle, Offsets};
-use crate::{Error, ProducerBuilder, Record, StartOffset, TransactionalProducer};
+use crate::{ConsumedRecord, Error, ProducerBuilder, Record, StartOffset, TransactionalProducer};
 
 /// The state of [`GroupConsumer::commit_and_produce`].
 #[derive(Debug, Default)]
@@ -71,6 +71,23 @@ impl GroupConsumer {
             }
             self.commit_with(records.into_iter().collect()).await
         }
+    }
+
+    /// Undoes the receipt of the record received last. The next
+    /// [`GroupConsumer::commit_and_produce`] commits only the records before it.
+    #[doc(hidden)] // For our own tools.
+    pub fn put_back(&mut self, record: &ConsumedRecord) {
+        let start = StartOffset::at(record.offset);
+        // A partition that is no longer assigned is not committed either.
+        drop(self.consumer.seek(&record.topic, record.partition, start));
+    }
+
+    /// Whether a commit would move an offset. That can be so without a record, because a position
+    /// also passes transaction markers and aborted records.
+    #[doc(hidden)] // For our own tools.
+    #[must_use]
+    pub fn has_uncommitted(&self) -> bool {
+        !self.received().is_empty()
     }
 
     async fn commit_with(&mut self, records: Vec<Record<'_>>) -> Result<bool, Error> {

@@ -55,6 +55,8 @@ pub(super) struct Shared {
     /// Each topic's partition count when the group started with it, if needed. It is stored with
     /// committed offsets.
     at_first: Mutex<Partitions>,
+    /// A further line that is stored with committed offsets.
+    offset_label: Option<String>,
     /// Why the latest heartbeat that has ended failed, if it did.
     last_failure: Mutex<Option<ApiError>>,
     /// There is an event.
@@ -64,11 +66,12 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(membership: Membership) -> Self {
+    pub(super) fn new(membership: Membership, offset_label: Option<String>) -> Self {
         Self {
             membership: Mutex::new(membership),
             events: Mutex::default(),
             at_first: Mutex::default(),
+            offset_label,
             last_failure: Mutex::default(),
             news: AtomicWaker::new(),
             wants_heartbeat: Notify::new(),
@@ -105,7 +108,9 @@ impl Shared {
     /// The text to store with a partition's offset.
     pub(super) fn offset_note(&self, owned: &Owned) -> String {
         let at_first = self.at_first().get(&owned.topic_id).copied();
-        at_first.map(super::beginning::note).unwrap_or_default()
+        let mut lines = Vec::from_iter(at_first.map(super::beginning::note));
+        lines.extend(self.offset_label.clone());
+        lines.join("\n")
     }
 
     pub(super) fn next_event(&self) -> Option<Event> {

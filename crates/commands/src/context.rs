@@ -21,7 +21,7 @@ use crate::exit_status::ExitStatus;
 use crate::explain::{explain, explain_connect, missing_topic, unknown_topic};
 use crate::failure::Failure;
 use crate::profile::{Connection, Said};
-use crate::wrong_port;
+use crate::{text_file, wrong_port};
 
 /// After this time without a response, the command prints what it is waiting for.
 pub const PATIENCE: Duration = Duration::from_secs(2);
@@ -31,6 +31,7 @@ const CONNECTION_PATIENCE: Duration = Duration::from_secs(8);
 /// How long to wait for the controller if it is optional: long enough to try a second broker if the
 /// first is isolated.
 const CONTROLLER_PATIENCE: Duration = Duration::from_secs(4);
+const MAX_SECRET_BYTES: u64 = 4096;
 
 /// The surroundings of one command.
 #[derive(Debug)]
@@ -92,6 +93,13 @@ impl CommandContext {
                 ));
             }
         }
+    }
+
+    /// Reads a secret from a text file, or from stdin for `-`, without the white space around it.
+    pub fn read_secret(&self, path: &Path) -> Result<String, Failure> {
+        self.note_open_secrets([&Some(path.to_owned())]);
+        let file = text_file::read(path, MAX_SECRET_BYTES)?;
+        Ok(file.text.trim().to_owned())
     }
 
     /// Lets one broker be reached through the socket in its data directory.

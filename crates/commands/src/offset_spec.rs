@@ -116,6 +116,17 @@ impl OffsetSpec {
         Some(format!("from {time} on{doubt}"))
     }
 
+    /// The same for the time at which reading stops.
+    pub fn remark_as_end(self, now: Timestamp) -> Option<String> {
+        let time = self.time_text()?;
+        let doubt = match self.doubt(now) {
+            None => "",
+            Some(Doubt::Early) => ", before there were records",
+            Some(Doubt::Future) => ", which is in the future, so until the current end",
+        };
+        Some(format!("until {time}{doubt}"))
+    }
+
     /// Reads an offset; `now` is what `@-1h` counts from.
     pub fn parse(text: &str, now: Timestamp) -> Result<Self, Error> {
         let time_ms = |text| time_spec::parse_ms(text, &now.to_zoned_datetime(TimeZone::system()));

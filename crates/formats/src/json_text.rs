@@ -12,32 +12,6 @@ pub(crate) struct JsonText<'a>(pub(crate) &'a str);
 /// A name and a value of an object.
 pub(crate) type Field<'a> = (Cow<'a, str>, JsonText<'a>);
 
-/// What `path` leads to in a JSON document, by names of fields and indexes of arrays: the content
-/// of a string, or the text of any other value. `None` also if the document is not JSON.
-pub fn json_field<'a>(document: &'a [u8], path: &[String]) -> Option<Cow<'a, str>> {
-    JsonText(raw_json_field(document, path)?).text().ok()
-}
-
-/// The same as it is written, so a string has its quotes.
-pub fn raw_json_field<'a>(document: &'a [u8], path: &[String]) -> Option<&'a str> {
-    let text = std::str::from_utf8(document).ok()?.trim();
-    serde_json::from_str::<IgnoredAny>(text).ok()?;
-    let mut value = JsonText(text);
-    for step in path {
-        let mut parts = value.parts();
-        value = match value.0.starts_with('[') {
-            true => parts.nth(step.parse().ok()?)?,
-            false => loop {
-                let (name, value) = (parts.next()?, parts.next()?);
-                if name.text().is_ok_and(|name| name == *step) {
-                    break value;
-                }
-            },
-        };
-    }
-    Some(value.0)
-}
-
 impl<'a> JsonText<'a> {
     pub(crate) fn is_null(self) -> bool {
         self.0 == "null"

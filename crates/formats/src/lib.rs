@@ -4,6 +4,7 @@
 mod csv_record;
 pub mod encoding;
 mod escape;
+pub mod filtering;
 mod format;
 pub mod format_string;
 pub mod input;
@@ -17,5 +18,4 @@ mod separator;
 pub mod time_spec;
 
 pub use format::Format;
-pub use json_text::{json_field, raw_json_field};
 pub use record::{InputRecord, Messages, Record};

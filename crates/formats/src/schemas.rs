@@ -182,6 +182,8 @@ fn unfit(part: Part, why: impl std::fmt::Display) -> String {
 #[derive(Debug)]
 pub struct Decoding {
     decoder: Decoder,
+    decodes_keys: bool,
+    decodes_values: bool,
     told: RefCell<HashSet<String>>,
     notes: RefCell<Vec<String>>,
 }
@@ -203,9 +205,18 @@ impl Decoding {
     pub fn new(decoder: Decoder) -> Self {
         Self {
             decoder,
+            decodes_keys: true,
+            decodes_values: true,
             told: RefCell::default(),
             notes: RefCell::default(),
         }
+    }
+
+    /// Leaves keys or values as they are, for a reader that does not look at them.
+    pub fn only(mut self, keys: bool, values: bool) -> Self {
+        self.decodes_keys = keys;
+        self.decodes_values = values;
+        self
     }
 
     /// Decodes key and value.
@@ -213,12 +224,14 @@ impl Decoding {
     /// # Errors
     /// The registry does not answer. The record is then unchanged.
     pub async fn apply(&self, record: &mut ConsumedRecord) -> Result<Decoded, Error> {
-        let key = if self.decoder.key_names_value_schema(record).await? {
-            None
-        } else {
-            self.json(record, Part::Key).await?
-        };
-        let value = self.json(record, Part::Value).await?;
+        let mut key = None;
+        if self.decodes_keys && !self.decoder.key_names_value_schema(record).await? {
+            key = self.json(record, Part::Key).await?;
+        }
+        let mut value = None;
+        if self.decodes_values {
+            value = self.json(record, Part::Value).await?;
+        }
         let replace = |bytes: &mut Option<Bytes>, found: Option<(DecodedBy, String)>| {
             let (schema, json) = found?;
             *bytes = Some(json.into());

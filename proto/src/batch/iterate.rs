@@ -55,6 +55,12 @@ impl Headers {
         self.count == 0
     }
 
+    /// The bytes that those which are left take in a batch.
+    #[must_use]
+    pub fn encoded_bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// The headers, leaving these untouched.
     #[must_use]
     pub fn iter(&self) -> Self {

@@ -5,6 +5,7 @@ mod arguments;
 mod batch;
 pub mod corpus;
 mod credentials;
+mod filters;
 mod grpc;
 mod kafka;
 mod letters;
@@ -111,6 +112,7 @@ targets! {
     registry::registry_record, seeds, 4;
     records::record_input, input_seeds, 16;
     records::record_output, output_seeds, 4;
+    filters::filter, seeds, 8;
     arguments::argument, seeds, 4;
     streams::streams_state, state_seeds, 32;
     streams::streams_key, key_seeds, 1;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::{Args, Command, FromArgMatches};
 use highwater_formats::input::{InputOptions, Reader};
 use highwater_formats::printer::Printer;
-use highwater_formats::{Format, InputRecord, Record, json_field};
+use highwater_formats::{Format, InputRecord, Record};
 use highwater_proto::batch::Header;
 
 use crate::parts;
@@ -63,9 +63,6 @@ pub(crate) fn record_input(input: &[u8]) -> bool {
     let whole = read(way, text);
     let piped = read(way, Pipe(text, u64::from(*piece_bytes) + 1));
     assert_eq!(whole, piped, "a pipe gives other records than a file");
-    if let Some(field) = json_field(text, &["a".to_owned(), "b".to_owned()]) {
-        assert!(field.len() <= text.len());
-    }
     whole.is_some_and(|records| {
         assert!(records.is_sorted_by_key(|(line, _)| *line));
         !records.is_empty()

@@ -119,8 +119,9 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
     ("highwater-terminal", &[]),
     (
         "highwater-formats",
-        &["highwater-client", "highwater-terminal"],
+        &["highwater-client", "highwater-filter", "highwater-terminal"],
     ),
+    ("highwater-filter", &["highwater-proto"]),
     ("highwater-streams-plan", &["highwater-proto"]),
     // The broker, the commands and the kit are for its tests only.
     (
@@ -173,6 +174,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-commands",
             "highwater-config",
             "highwater-diagnosis",
+            "highwater-filter",
             "highwater-proto",
             // Only in tests.
             "highwater-kit",
@@ -213,6 +215,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-consensus",
             "highwater-controller",
             "highwater-coordinator",
+            "highwater-filter",
             "highwater-formats",
             "highwater-kafka",
             "highwater-partition",
@@ -276,6 +279,7 @@ fn crates_depend_only_downward() {
         "highwater-client",
         "highwater-commands",
         "highwater-diagnosis",
+        "highwater-filter",
         "highwater-formats",
     ]);
     allowed

@@ -5,6 +5,7 @@ use crate::{before_tests, is_comment, sources};
 /// Files and folders that hold rules only.
 const PURE: &[&str] = &[
     "proto/src",
+    "crates/filter/src",
     "crates/kafka-codec/src",
     "crates/auth/src/certificate.rs",
     "crates/auth/src/jwt/",

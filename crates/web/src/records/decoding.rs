@@ -15,12 +15,7 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// The filters that look at keys and values.
-const FILTERS: [&str; 3] = ["key", "contains", "field"];
-
-/// Whether a key or value begins like the id of a schema: a zero and four more bytes.
-pub(super) fn may_have_schema_id(bytes: Option<&[u8]>) -> bool {
-    matches!(bytes, Some([0, _, _, _, _, ..]))
-}
+const FILTERS: [&str; 4] = ["key", "contains", "field", "where"];
 
 /// Decodes what it can: records are worth showing also while the registry does not answer. With a
 /// filter it waits for the registry, because an undecoded record would be passed over.
@@ -36,9 +31,12 @@ pub(super) struct Decoder {
 impl Decoder {
     pub(super) fn of(call: &Call<'_>) -> Result<Self, Error> {
         let decoding = || Decoding::new(call.user.client.schemas().decoder());
-        let is_implied = call.parameters.has("field") && !call.parameters.has("decode");
+        let is_unstated = !call.parameters.has("decode");
+        let is_for_where = is_unstated && call.parameters.has("where");
+        let is_implied = is_unstated && !is_for_where && call.parameters.has("field");
+        let decodes = is_for_where || is_implied || call.parameters.flag("decode")?;
         Ok(Self {
-            decoding: (is_implied || call.parameters.flag("decode")?).then(decoding),
+            decoding: decodes.then(decoding),
             is_implied,
             is_filtered: FILTERS.iter().any(|name| call.parameters.has(name)),
             failure: RefCell::default(),

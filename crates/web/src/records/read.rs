@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use highwater_client::ConsumedRecord;
 use highwater_commands::offset_spec::OffsetSpec;
+use highwater_formats::filtering::filter_input;
 use serde_json::json;
 
 use super::cursor::Cursor;
-use super::filter::Filter;
 use super::read_ahead::{Leftovers, NextPage};
 use super::scan::{MAX_PARTITIONS, Page, Scan};
-use super::{Selection, place};
+use super::{Selection, filter, place};
 use crate::answer::Document;
 use crate::api::Call;
 use crate::error::Error;
@@ -20,7 +20,8 @@ const MAX_LIMIT: usize = 1000;
 
 pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     let parameters = &call.parameters;
-    let (filter, is_backward) = (Filter::of(parameters)?, parameters.flag("backward")?);
+    let filter = filter::from_parameters(parameters)?;
+    let is_backward = parameters.flag("backward")?;
     let limit = parameters.count("limit")?.unwrap_or(DEFAULT_LIMIT);
     if !(1..=MAX_LIMIT).contains(&limit) {
         return Err(Error::invalid(format!(
@@ -35,13 +36,16 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     let selection = &Selection::of(call, MAX_PARTITIONS).await?;
     let mut cursor = Cursor::of(parameters.text("cursor")?.as_deref(), selection.id)?;
     let keep = &|record: &ConsumedRecord, decoded| {
-        let mut line = filter.passes(record, &decoded).then(Vec::new)?;
+        let mut line = filter
+            .passes(&filter_input(record, &decoded))
+            .then(Vec::new)?;
         super::write(record, decoded, &mut line);
         Some(line)
     };
     let scan = Scan {
         selection,
         from,
+        until: place(call, "until")?,
         is_backward,
         limit,
         keep,
@@ -65,8 +69,7 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     if page.scanned_records == 0 {
         selection.check_may_read(call).await?;
     }
-    page.notes.extend(filter.take_notes());
-    page.notes.extend(filter.unknown_field());
+    page.notes.extend(filter.take_last_notes());
     // A note may be about a record of a later page, which must then report it too.
     if may_read_ahead && page.notes.is_empty() && page.offsets_left > 0 {
         let leftovers = std::mem::take(&mut page.leftovers);

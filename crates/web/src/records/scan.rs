@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{Client, ConsumedRecord, Reason, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
-use highwater_commands::positions::{self, TopicBounds};
+use highwater_commands::positions::{self, Position, TopicBounds};
 use highwater_formats::schemas::Decoded;
 use highwater_proto::SortIndirect as _;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -53,6 +53,8 @@ pub(super) struct Scan<'a> {
     pub(super) selection: &'a Selection,
     /// Where partitions begin that the cursor does not have.
     pub(super) from: OffsetSpec,
+    /// Where reading stops, in its direction. `None` for the end or the start of each partition.
+    pub(super) until: Option<OffsetSpec>,
     pub(super) is_backward: bool,
     pub(super) limit: usize,
     /// What to keep of a record; `None` if it is not wanted.
@@ -267,15 +269,21 @@ impl Run<'_> {
         let finding = async {
             let topic = &scan.selection.topic;
             let bounds = bounds.of(partition).await?;
-            if scan.is_backward {
-                positions::find_within(&admin, topic, partition, bounds, from).await
-            } else {
-                super::find_start(&admin, topic, partition, bounds, from).await
+            let mut until = None;
+            if let Some(spec) = scan.until {
+                let found = positions::find_within(&admin, topic, partition, bounds.clone(), spec);
+                until = Some(found.await?.offset);
             }
+            let position = if scan.is_backward {
+                positions::find_within(&admin, topic, partition, bounds, from).await?
+            } else {
+                super::find_start(&admin, topic, partition, bounds, from).await?
+            };
+            Ok::<_, highwater_client::Error>((position, until))
         };
         let deadline = self.deadline.min(Instant::now() + PATIENCE);
-        let position = match timeout_at(deadline, finding).await {
-            Ok(Ok(position)) => position,
+        let (position, until) = match timeout_at(deadline, finding).await {
+            Ok(Ok(found)) => found,
             Ok(Err(error)) if !error.is_retriable() => return Err(error.into()),
             // A later page could not tell where the end is now.
             _ if matches!(from, OffsetSpec::End) && !scan.is_backward => {
@@ -290,26 +298,20 @@ impl Run<'_> {
                 return Ok(None);
             }
         };
-        let (offset, held) = (position.offset, position.held);
-        if offset < held.start && !scan.is_backward {
-            let last = held.start - 1;
-            let note = format!("partition {partition}: offsets {offset} to {last} are deleted");
-            self.page.borrow_mut().notes.push(note);
-        } else if offset > held.end && !scan.is_backward {
-            let end = held.end;
-            let note = format!(
-                "partition {partition}: offset {offset} is beyond the end; reading goes on at {end}"
-            );
-            self.page.borrow_mut().notes.push(note);
+        if !scan.is_backward {
+            self.note_what_is_not_held(&position);
         }
+        let edge = position.nearest_held();
+        let held = position.held;
+        let bound = if scan.is_backward {
+            until.map_or(held.start, |until| until.clamp(held.start, edge))
+        } else {
+            until.map_or(held.end, |until| until.clamp(edge, held.end))
+        };
         Ok(Some(Lane {
             partition,
-            edge: position.nearest_held(),
-            bound: if scan.is_backward {
-                held.start
-            } else {
-                held.end
-            },
+            edge,
+            bound,
             edge_rank: i64::MIN,
             window: if scan.is_backward { 1 } else { FIRST_WINDOW },
             found: VecDeque::new(),
@@ -318,6 +320,26 @@ impl Run<'_> {
             has_answered: false,
             is_silent: false,
         }))
+    }
+
+    fn note_what_is_not_held(&self, position: &Position) {
+        let Position {
+            partition,
+            offset,
+            held,
+            ..
+        } = position;
+        if *offset < held.start {
+            let last = held.start - 1;
+            let note = format!("partition {partition}: offsets {offset} to {last} are deleted");
+            self.page.borrow_mut().notes.push(note);
+        } else if *offset > held.end {
+            let end = held.end;
+            let note = format!(
+                "partition {partition}: offset {offset} is beyond the end; reading goes on at {end}"
+            );
+            self.page.borrow_mut().notes.push(note);
+        }
     }
 
     async fn merge(&self, lanes: &mut [Lane]) -> Result<(), Error> {

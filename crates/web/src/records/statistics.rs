@@ -30,6 +30,7 @@ pub(crate) async fn keys(call: &Call<'_>) -> Result<Document, Error> {
     let scan = Scan {
         selection,
         from: OffsetSpec::End,
+        until: None,
         is_backward: true,
         limit: SAMPLE_RECORDS,
         keep: &|record: &ConsumedRecord, _| {

@@ -10,6 +10,8 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use highwater_client::{ConsumedRecord, Reason};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions::{self, TopicBounds};
+use highwater_filter::Filter;
+use highwater_formats::filtering::filter_input;
 use highwater_formats::schemas::Decoded;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -20,8 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::cursor::Cursor;
 use super::decoding::Decoder;
 use super::feed::{Feed, MEMORY_PAUSE};
-use super::filter::Filter;
-use super::{LOOKUPS_AT_ONCE, Selection, place};
+use super::{LOOKUPS_AT_ONCE, Selection, filter, place};
 use crate::answer::{self, Answer};
 use crate::api::Call;
 use crate::error::Error;
@@ -68,7 +69,8 @@ pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
 
 impl Tail {
     async fn begin(call: &Call<'_>) -> Result<Self, Error> {
-        let (filter, from) = (Filter::of(&call.parameters)?, place(call, "from")?);
+        let filter = filter::from_parameters(&call.parameters)?;
+        let from = place(call, "from")?;
         let _place = call.share.tails.try_take();
         let _place = _place.ok_or_else(|| Error::busy("tails", "server.web.max_tails"))?;
         let selection = Selection::of(call, MAX_PARTITIONS).await?;
@@ -179,7 +181,7 @@ impl Tail {
                         self.tell("note", &json!({"message": message}));
                     }
                     self.add(&record, decoded);
-                    for message in self.filter.take_notes() {
+                    for message in self.filter.take_new_notes() {
                         self.tell("note", &json!({"message": message}));
                     }
                 }
@@ -199,7 +201,7 @@ impl Tail {
     /// Leaves the cursor before a record for which there is no memory.
     fn add(&mut self, record: &ConsumedRecord, decoded: Decoded) {
         let (partition, next) = (record.partition, record.offset + 1);
-        if !self.filter.passes(record, &decoded) {
+        if !self.filter.passes(&filter_input(record, &decoded)) {
             self.cursor.offsets.insert(partition, next);
             return;
         }

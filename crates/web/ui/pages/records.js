@@ -35,13 +35,14 @@ const idOf = (record) => `${record.partition}/${record.offset}`;
 /** @param {{topic: Schemas["Topic"], asked: Record<string, string>}} props */
 export function Records({ topic: { topic, partitions: all }, asked }) {
   const [round, setRound] = useState(0);
-  const { text: contains, key, header, field: path, from, order } = asked;
+  const { text: contains, key, header, field: path, where, from, until, order } = asked;
   const isCut = !asked.partitions && all.length > MAX_PARTITIONS;
   const partitions = isCut ? [...Array(MAX_PARTITIONS).keys()].join() : asked.partitions;
-  const filter = { topic, contains, key, header, field: path, partitions, decode: true };
-  const start = readFrom(from);
-  const values = { ...filter, from: start.from, backward: order !== "oldest" };
-  const isFiltered = Boolean(contains || key || header || path || asked.partitions || from);
+  const filter = { topic, where, contains, key, header, field: path, partitions, decode: true };
+  const range = readRange(from, until);
+  const values = { ...filter, from: range.from, until: range.until, backward: order !== "oldest" };
+  const entries = [where, contains, key, header, path, asked.partitions, from, until];
+  const isFiltered = entries.some(Boolean);
   /** @param {Record<string, string>} entered */
   const onSearch = (entered) => {
     const next = href(["topics", topic], {
@@ -59,11 +60,17 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
       defaultValue: contains,
       placeholder: "any text  ( / )",
     }),
+    field("Where", "where", {
+      defaultValue: where,
+      placeholder: "total > 100 AND region = 'EU'",
+      spellcheck: false,
+    }),
     field("Key", "key", { defaultValue: key }),
     field("JSON field", "field", { defaultValue: path, placeholder: "user.id=42" }),
     field("Header", "header", { defaultValue: header, placeholder: "name:value" }),
     field("Partitions", "partitions", { defaultValue: asked.partitions, placeholder: "all" }),
     field("From", "from", { defaultValue: from, placeholder: "@-1h, 100" }),
+    field("Until", "until", { defaultValue: until, placeholder: "where to stop" }),
     choice("Order", "order", [NEWEST, OLDEST], order === "oldest" ? OLDEST : NEWEST),
     h(
       "div",
@@ -78,8 +85,8 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
     h("section", { class: "card" }, form, h(Histogram, { topic, partitions, asked })),
     isCut &&
       notice("warning", `These are the first ${MAX_PARTITIONS} partitions. Name others above.`),
-    start.error
-      ? problem(start.error)
+    range.error
+      ? problem(range.error)
       : [
           h(Found, { key: JSON.stringify([values, round]), filter, values, isFiltered }),
           h(Command, { line: commandLine("curl", url("/topics/{topic}/records", values)) }),
@@ -87,10 +94,13 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
   );
 }
 
-/** What the field From means, or what is wrong with it. @param {string | undefined} typed */
-function readFrom(typed) {
+/**
+ * What the fields From and Until mean, or what is wrong with them.
+ * @param {string | undefined} from @param {string | undefined} until
+ */
+function readRange(from, until) {
   try {
-    return { from: absolute(typed) };
+    return { from: absolute(from), until: absolute(until) };
   } catch (error) {
     return { error: /** @type {Error} */ (error) };
   }
@@ -116,7 +126,7 @@ function Histogram({ topic, partitions, asked }) {
 
 /** @param {{filter: Values, values: Values, isFiltered: boolean}} props */
 function Found({ filter, values, isFiltered }) {
-  const canFollow = Boolean(values.backward) && !values.from;
+  const canFollow = Boolean(values.backward) && !values.from && !values.until;
   const [isPaused, setPaused] = useState(false);
   const [open, setOpen] = useState("");
   // The tail begins first, so that no record falls between the two.

@@ -1,19 +1,22 @@
-//! The end of `consume -g -e`: the group has read what the topic held when the command started.
+//! The end of `consume -g -e` and `copy -e`: the group has read what the topic held when the
+//! command started.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use highwater_client::{Admin, Error, GroupConsumer};
 use highwater_proto::CollectTree as _;
 
-use super::{Job, LOOK_INTERVAL};
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions::{self, Position};
 
+/// How often to ask how far the other members are.
+const LOOK_INTERVAL: Duration = Duration::from_millis(200);
+
 /// The partitions that the group has not read to their ends yet.
-pub(super) struct Backlog<'a> {
+pub(crate) struct Backlog<'a> {
     admin: Admin,
     group: &'a str,
     topic: &'a str,
@@ -22,20 +25,26 @@ pub(super) struct Backlog<'a> {
 }
 
 impl<'a> Backlog<'a> {
-    pub(super) async fn find(admin: Admin, job: &Job<'a>, what: &str) -> Result<Self, Failure> {
-        let found = positions::find(&admin, what, job.topic, &[], OffsetSpec::End).await?;
-        let overtaken = overtaken(&admin, job, &found).await;
+    pub(crate) async fn find(
+        admin: Admin,
+        group: &'a str,
+        topic: &'a str,
+        start: OffsetSpec,
+        what: &str,
+    ) -> Result<Self, Failure> {
+        let found = positions::find(&admin, what, topic, &[], OffsetSpec::End).await?;
+        let overtaken = overtaken(&admin, group, topic, &found).await;
         let overtaken = overtaken.map_err(|error| explain(what, &error))?;
         // A group that starts at the end must get to commit that, even in an empty partition.
         let is_open = |at: &&Position| {
             at.held.start < at.held.end
-                || job.offset == OffsetSpec::End
+                || start == OffsetSpec::End
                 || overtaken.contains(&at.partition)
         };
         Ok(Self {
             admin,
-            group: job.group,
-            topic: job.topic,
+            group,
+            topic,
             ends: found
                 .iter()
                 .filter(is_open)
@@ -47,7 +56,7 @@ impl<'a> Backlog<'a> {
 
     /// Whether each partition was read to its end here, or committed by another member. So the
     /// partitions of a member that died are waited for.
-    pub(super) async fn is_read(&mut self, consumer: &GroupConsumer) -> Result<bool, Error> {
+    pub(crate) async fn is_read(&mut self, consumer: &GroupConsumer) -> Result<bool, Error> {
         let position = |partition: &u32| consumer.position(self.topic, *partition);
         self.ends
             .retain(|partition, end| position(partition).is_none_or(|at| at.0 < *end));
@@ -71,7 +80,8 @@ impl<'a> Backlog<'a> {
 /// have nothing to print, but the member must still find that out.
 async fn overtaken(
     admin: &Admin,
-    job: &Job<'_>,
+    group: &str,
+    topic: &str,
     found: &[Position],
 ) -> Result<BTreeSet<u32>, Error> {
     let emptied: BTreeMap<_, _> = found
@@ -83,11 +93,11 @@ async fn overtaken(
     if emptied.is_empty() {
         return Ok(overtaken);
     }
-    for (at, offset) in admin.committed_offsets(job.group).await? {
+    for (at, offset) in admin.committed_offsets(group).await? {
         let is_behind = emptied
             .get(&at.partition)
             .is_some_and(|start| offset.0 < *start);
-        if *at.topic == *job.topic && is_behind {
+        if *at.topic == *topic && is_behind {
             overtaken.insert(at.partition);
         }
     }
