@@ -6,6 +6,7 @@ See docs/reference/benchmarks.md.
 import csv
 import json
 import random
+import shlex
 import subprocess
 import sys
 import time
@@ -19,11 +20,14 @@ from itertools import batched
 from pathlib import Path
 from typing import Any
 
+import duckdb
+
 from benchmarks.compare import client_cpu_seconds, in_turn, paired
 from benchmarks.dev import scratch
 from benchmarks.figures import Figure, report
 from harness.brokers import binary
 from harness.processes import ENVIRONMENT, Process, free_address
+from harness.rdkafka import unique_name
 
 # Records and topics. The larger input shows whether a cost grows faster than its input.
 SIZES = [(10_000, 200), (100_000, 2000)]
@@ -32,6 +36,8 @@ PARTITIONS = 12
 ONE_BY_ONE = 100
 AIRPORTS = ["JFK", "LGA", "EWR", "MIA", "ORD", "ATL", "LAX", "SFO", "BOS", "DEN"]
 NUMBERS = ["dep_time", "sched_dep_time", "dep_delay", "arr_time", "sched_arr_time", "arr_delay"]
+# About a tenth of the flights match.
+CONDITION = "carrier = 'UA' AND dep_delay >= 1400"
 
 Work = Callable[[], object]
 
@@ -76,6 +82,21 @@ class Broker:
     def kcat(self, arguments: str, stdin: Path | None = None) -> None:
         execute(f"kcat -q -b {self.kafka} {arguments}", stdin)
 
+    def filter_with_duckdb(self, database: duckdb.DuckDBPyConnection, folder: Path) -> None:
+        fetched, matches = folder / "fetched.json", folder / "matches.json"
+        with fetched.open("w") as file:
+            command = f"kcat -q -b {self.kafka} -C -t flights -e"
+            subprocess.run(command.split(), stdout=file, check=True)
+        query = f"FROM read_json('{fetched}') WHERE {CONDITION}"
+        database.execute(f"COPY ({query}) TO '{matches}'")
+
+    def copy_with_kcat(self) -> None:
+        kcat = ["kcat", "-q", "-b", self.kafka, "-K", "\t"]
+        reading = [*kcat, "-C", "-t", "flights", "-e"]
+        with subprocess.Popen(reading, stdout=subprocess.PIPE) as reader:
+            subprocess.run([*kcat, "-P", "-t", "sink"], stdin=reader.stdout, check=True)
+        assert reader.returncode == 0
+
     def read_pages(self, limit: int, expected: int) -> None:
         page: dict[str, Any] = {"is_complete": False}
         received = 0
@@ -91,11 +112,17 @@ class Broker:
             for some in batched(lines, per_request, strict=True):
                 ask(connection, "POST", "sink/records?objects=values", "".join(some))
 
-    def compare(self, name: str, pairs: int, ours: Work, baseline: Work) -> Figure:
+    def compare(
+        self, name: str, pairs: int, ours: Work, baseline: Work, counts_this_process: bool = False
+    ) -> Figure:
+        def cpu_seconds() -> float:
+            own = time.process_time() if counts_this_process else 0
+            return self.cpu_seconds() + client_cpu_seconds() + own
+
         def measure(work: Work) -> str:
-            before = self.cpu_seconds() + client_cpu_seconds()
+            before = cpu_seconds()
             work()
-            return json.dumps({"seconds": self.cpu_seconds() + client_cpu_seconds() - before})
+            return json.dumps({"seconds": cpu_seconds() - before})
 
         runs = in_turn(pairs, lambda: measure(ours), lambda: measure(baseline))
         return paired(f"{name}, CPU ms", runs, "seconds", unit=0.001)
@@ -104,7 +131,7 @@ class Broker:
 def execute(command: str, stdin: Path | None = None) -> None:
     with (stdin or Path("/dev/null")).open() as file:
         done = subprocess.run(
-            command.split(), stdin=file, capture_output=True, env=ENVIRONMENT, check=False
+            shlex.split(command), stdin=file, capture_output=True, env=ENVIRONMENT, check=False
         )
     assert done.returncode == 0, f"{command[:200]} failed:\n{done.stderr.decode()}"
 
@@ -171,6 +198,7 @@ def with_records(broker: Broker, folder: Path, pairs: int, count: int) -> Iterat
         lambda: broker.highwater("produce sink --format csv", as_csv),
         lambda: broker.kcat("-P -t sink", as_json),
     )
+    yield from filtering_and_copying(broker, folder, pairs, count)
 
     def work_off() -> None:
         broker.highwater("group seek workers --queue --to start --topics jobs")
@@ -182,7 +210,25 @@ def with_records(broker: Broker, folder: Path, pairs: int, count: int) -> Iterat
         f"`queue work -- true`, {len(few_lines):,} jobs",
         pairs,
         work_off,
-        lambda: execute("xargs -d \\n -n 1 true", few),
+        lambda: execute(r"xargs -d '\n' -n 1 true", few),
+    )
+
+
+def filtering_and_copying(broker: Broker, folder: Path, pairs: int, count: int) -> Iterator[Figure]:
+    # DuckDB runs in this process, so that the baseline does not pay for starting Python.
+    with duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False}) as database:
+        yield broker.compare(
+            f"`consume -e --where`, {count:,} records",
+            pairs,
+            lambda: broker.highwater(f'consume flights -e --where "{CONDITION}"'),
+            lambda: broker.filter_with_duckdb(database, folder),
+            counts_this_process=True,
+        )
+    yield broker.compare(
+        f"`copy -e`, {count:,} records",
+        pairs,
+        lambda: broker.highwater(f"copy flights sink -e -g {unique_name()}"),
+        broker.copy_with_kcat,
     )
 
 

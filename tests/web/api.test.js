@@ -259,12 +259,124 @@ test("a search refuses or reports what it cannot judge", async () => {
   const notes = async (query) => (await search(query)).json.notes.join();
   assert.match(await notes("field=carrier=UA&decode=false"), /add decode=true/);
   assert.match(await notes("contains=carrier"), /add decode=true/);
-  assert.match(await notes("field=carier=UA"), /none of the values .* `carier`/);
+  assert.match(await notes("field=carier=UA"), /no scanned record has the field `carier`/);
   await produce("flights", "plain", "?format=text");
   assert.match(await notes("field=carrier=UA"), /not JSON/);
   await produce("flights", { delay: 15, crew: ["ada"] });
   assert.match(await notes("field=delay=%3E10"), /only tests for equality/);
   assert.match(await notes("field=crew=ada"), /an object or an array/);
+});
+
+const where = (condition) => `where=${encodeURIComponent(condition)}`;
+const numbers = (records) => records.map((it) => Number(it.key));
+const START_MS = 1_700_000_000_000;
+
+/** A record whose key, field `n` and timestamp all count up. */
+const numbered = (n) => ({
+  key: `${n}`,
+  value: { n, to: { city: n % 3 ? "Oslo" : "Zürich" } },
+  timestamp: START_MS + n,
+});
+
+test("`where` selects the records of pages, in both directions", async () => {
+  await cluster.create("conditions");
+  await produce("conditions", range(600).map(numbered));
+  const query = where("to.city = 'Zürich' AND n NOT BETWEEN 100 AND 499");
+  const matches = range(600).filter((n) => n % 3 === 0 && (n < 100 || n > 499));
+  // A partition that answers late has its records on a later page.
+  const sorted = async (query) => numbers(await readAll("conditions", query)).sort((a, b) => a - b);
+  assert.deepEqual(await sorted(`${query}&limit=7`), matches);
+  assert.deepEqual(await sorted(`${query}&limit=7&backward=true`), matches);
+  assert.deepEqual(await sorted(`${query}&key=3`), [3]);
+  assert.deepEqual(await sorted(`${query}&key=4`), []);
+  const newest = await wholePage(`GET /topics/conditions/records?${query}&backward=true&limit=2`);
+  assert.deepEqual(numbers(newest.records), [597, 594]);
+  const misspelled = await wholePage(`GET /topics/conditions/records?${where("to.ctiy = 'Oslo'")}`);
+  assert.deepEqual(misspelled.records, []);
+  assert.deepEqual(misspelled.notes, ["no scanned record has the field `to.ctiy`"]);
+  await cluster.api("DELETE /topics/conditions");
+});
+
+test("`where` selects the records of a tail, which tells what it cannot judge", async (t) => {
+  await cluster.create("watched", 1);
+  const tail = await cluster.tail(`/topics/watched/tail?${where("n IN (2, 5, 9)")}`);
+  t.after(() => tail.close());
+  await produce("watched", [...range(6).map(numbered), { value: "plain" }, numbered(9)]);
+  assert.equal((await tail.next()).data.key, "2");
+  assert.equal((await tail.next()).data.key, "5");
+  const note = await tail.next();
+  assert.equal(note.event, "note");
+  assert.match(note.data.message, /not JSON/);
+  assert.equal((await tail.next()).data.key, "9");
+  await cluster.api("DELETE /topics/watched");
+});
+
+test("`where` decodes Avro, unless the request forbids it", async () => {
+  await cluster.create("bookings", 1);
+  const fields = [{ name: "id", type: "long" }];
+  const schema = JSON.stringify({ type: "record", name: "Booking", fields });
+  await cluster.cli("schema add bookings-value -", schema);
+  const bookings = ['{"id":9007199254740992}', '{"id":9007199254740993}'];
+  await produce("bookings", bookings.join("\n"), "?schema=bookings-value");
+  const query = where("id = 9007199254740993");
+  assert.deepEqual(values(await readAll("bookings", query)), [bookings[1]]);
+  const undecoded = await wholePage(`GET /topics/bookings/records?${query}&decode=false`);
+  assert.deepEqual(undecoded.records, []);
+  assert.match(undecoded.notes.join(), /add decode=true/);
+  await cluster.api("DELETE /topics/bookings");
+});
+
+test("a wrong `where` is refused with its position", async () => {
+  await cluster.create("unasked", 1);
+  for (const [condition, position] of [
+    ["delay >", 8],
+    ["city = '東京' AND delay + 1 > 2", 23],
+    [`${"(".repeat(33)}a${")".repeat(33)}`, 34],
+    [`a = '${"x".repeat(4096)}'`, 4097],
+  ]) {
+    for (const path of ["records", "tail"]) {
+      const { status, json } = await cluster.ask(`GET /topics/unasked/${path}?${where(condition)}`);
+      assert.equal(status, 400);
+      assert.match(json.message, new RegExp(`\`where\` is invalid at character ${position}:`));
+    }
+  }
+  await cluster.api("DELETE /topics/unasked");
+});
+
+test("`until` ends the pages at an offset, in both directions", async () => {
+  await cluster.create("bounded", 1);
+  await produce("bounded", range(20).map(numbered));
+  for (const [query, expected] of [
+    ["until=3", [0, 1, 2]],
+    ["from=4&until=9", [4, 5, 6, 7, 8]],
+    ["from=4&until=9&where=n>6", [7, 8]],
+    ["from=17&until=1000", [17, 18, 19]],
+    ["from=9&until=4", []],
+    ["backward=true&until=17", [19, 18, 17]],
+    ["backward=true&from=9&until=4", [8, 7, 6, 5, 4]],
+    ["backward=true&from=4&until=9", []],
+  ]) {
+    assert.deepEqual(numbers(await readAll("bounded", `${query}&limit=2`)), expected, query);
+  }
+  assert.equal((await cluster.ask("GET /topics/bounded/records?until=soon")).status, 400);
+  await cluster.api("DELETE /topics/bounded");
+});
+
+test("`until` ends each partition at a time, also if more was read ahead", async () => {
+  await cluster.create("timed");
+  await produce("timed", range(600).map(numbered));
+  const [early, late] = [`@${START_MS + 100}`, `@${START_MS + 350}`];
+  const sorted = (records) => numbers(records).sort((a, b) => a - b);
+  for (const query of [`from=${early}&until=${late}`, `backward=true&from=${late}&until=${early}`]) {
+    const records = await readAll("timed", `${query}&limit=40`);
+    assert.deepEqual(sorted(records), range(350).slice(100), query);
+  }
+  const first = await wholePage("GET /topics/timed/records?limit=10");
+  const rest = await wholePage(
+    `GET /topics/timed/records?cursor=${first.cursor}&until=@${START_MS + 15}`,
+  );
+  assert.deepEqual(sorted([...first.records, ...rest.records]), range(15));
+  await cluster.api("DELETE /topics/timed");
 });
 
 test("a cursor tells of deleted records, and fits no other topic", async () => {

@@ -190,6 +190,44 @@ test("markup stays text, numbers stay exact, and an export holds no formula", as
   assert.deepEqual(page.faults, []);
 });
 
+test("Where and Until narrow the records, and a wrong condition shows its position", async () => {
+  await cluster.create("sums", 1);
+  const body = [5, 200, 7, 300, 400].map((total) => ({ value: { total } }));
+  await cluster.api("POST /topics/sums/records", { body });
+  const search = async (where, end, order) => {
+    const form = await page.getByRole("search").elementHandle();
+    await page.getByLabel("Where").fill(where);
+    await page.getByLabel("Until").fill(end);
+    await page.getByLabel("Order").selectOption(order);
+    await press("Search");
+    // Each search replaces the form, and would discard what is typed into the old one.
+    await form.waitForElementState("hidden");
+  };
+  const showsOffsets = (...offsets) =>
+    until(`the offsets ${offsets}`, async () => {
+      const shown = await page.locator(".opener").allTextContents();
+      return shown.join() === offsets.join();
+    });
+  await visit("topics/sums");
+  await shows(page, '{"total":400}');
+  await search("total > 100", "", "Newest first");
+  await showsOffsets(4, 3, 1);
+  await search("total > 100", "3", "Newest first");
+  await showsOffsets(4, 3);
+  await search("total > 100", "4", "Oldest first");
+  await showsOffsets(1, 3);
+  await page.reload();
+  await showsOffsets(1, 3);
+  await inspect(page, "where");
+  await search("totl > 100", "4", "Oldest first");
+  await shows(page, /no scanned record has the field/i);
+  await search("total >", "4", "Oldest first");
+  await shows(page, "at character 8");
+  await visit("schemas");
+  await cluster.cli("topic delete sums");
+  assert.deepEqual(page.faults, []);
+});
+
 test("a schema is added, tried and compared, and its markup stays text", async () => {
   const schema = (...fields) => JSON.stringify({ type: "record", name: "R", doc: MARKUP, fields });
   const subject = `a/b?${MARKUP}`;
