@@ -133,7 +133,8 @@ impl GroupConsumer {
 
     /// Seeks back to the input of a call that failed, so that no later call commits that input
     /// without its output.
-    pub(super) fn redeliver_failed_input(&mut self) -> Result<(), Error> {
+    #[doc(hidden)] // For our own tools.
+    pub fn redeliver_failed_input(&mut self) -> Result<(), Error> {
         if let Some(state) = &mut self.exactly_once
             && state.must_redeliver
         {

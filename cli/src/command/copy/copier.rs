@@ -87,7 +87,7 @@ struct Batch<'a> {
     /// Of the inputs and the outputs.
     bytes: usize,
     last_input: Option<ConsumedRecord>,
-    /// Ends the copy once the records before it are committed.
+    /// The bad record after this batch, which ends the copy once the batch is committed.
     failure: Option<Failure>,
 }
 
@@ -151,13 +151,15 @@ impl<'a> Copier<'a> {
                     return self.commit(Batch::default()).await;
                 }
             }
-            let batch = match timeout(IDLE, self.consumer.recv()).await {
-                Ok(first) => self.gather(first).await,
-                // The positions may have passed markers and aborted records, which are committed
-                // too, because other members may be waiting for the end.
-                Err(_) => Batch::default(),
-            };
+            let mut batch = Batch::default();
+            let mut gathered = Ok(());
+            if let Ok(first) = timeout(IDLE, self.consumer.recv()).await {
+                gathered = self.gather(first, &mut batch).await;
+            }
+            // Also without a record: the positions may have passed markers and aborted records,
+            // and other members may be waiting for the group to reach the end.
             self.commit(batch).await?;
+            gathered.map_err(|error| self.explain_reading(&error))?;
             if backlog.is_none() {
                 for note in self.transform.take_new_notes() {
                     self.tell(&note);
@@ -174,32 +176,29 @@ impl<'a> Copier<'a> {
         drop(timeout(LEAVE_TIME, self.consumer.close()).await);
     }
 
-    /// Transforms `first`, and the records after it that have been fetched already.
-    async fn gather(&mut self, first: Result<ConsumedRecord, Error>) -> Batch<'a> {
-        let mut batch = Batch::default();
-        let mut next = first.map(Some);
-        loop {
-            let record = match next {
-                Ok(Some(record)) => record,
-                Ok(None) => return batch,
-                Err(error) => {
-                    batch.failure = Some(self.explain_reading(&error));
-                    return batch;
-                }
-            };
-            if let Err(failure) = self.add(&record, &mut batch).await {
+    /// Transforms `first`, and the records after it that have been fetched already. After an error,
+    /// `batch` has the records before it.
+    async fn gather(
+        &mut self,
+        first: Result<ConsumedRecord, Error>,
+        batch: &mut Batch<'a>,
+    ) -> Result<(), Error> {
+        let mut next = Some(first?);
+        while let Some(record) = next {
+            if let Err(failure) = self.add(&record, batch).await {
                 self.consumer.put_back(&record);
                 batch.failure = Some(failure);
-                return batch;
+                break;
             }
             batch.counts.read += 1;
             batch.bytes += size(&record);
             batch.last_input = Some(record);
             if batch.counts.read >= self.limit || batch.bytes >= MAX_BYTES {
-                return batch;
+                break;
             }
-            next = self.consumer.try_recv();
+            next = self.consumer.try_recv()?;
         }
+        Ok(())
     }
 
     async fn add(&self, record: &ConsumedRecord, batch: &mut Batch<'a>) -> Result<(), Failure> {
@@ -245,7 +244,7 @@ impl<'a> Copier<'a> {
     ) -> Result<(), Failure> {
         let Some(topic) = &self.topics.dead_letters else {
             let failure = self.bad_record(record, why);
-            return Err(failure.remedy("to set such records aside and go on: --dead-letter TOPIC"));
+            return Err(failure.remedy("to go on past such records: --dead-letter TOPIC"));
         };
         let headers = [
             ("topic", record.topic.to_string()),
@@ -280,7 +279,9 @@ impl<'a> Copier<'a> {
                 Err(_) if batch.counts.read > 1 => {
                     self.suspects = batch.counts.read;
                     self.limit = batch.counts.read / 2;
-                    return Ok(());
+                    // At once, or the positions would say that the refused input has been copied.
+                    let rewound = self.consumer.redeliver_failed_input();
+                    return rewound.map_err(|error| self.explain_reading(&error));
                 }
                 Err(error) => batch = self.replace_refused(batch, &error)?,
             }
