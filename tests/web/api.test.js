@@ -367,7 +367,10 @@ test("`until` ends each partition at a time, also if more was read ahead", async
   await produce("timed", range(600).map(numbered));
   const [early, late] = [`@${START_MS + 100}`, `@${START_MS + 350}`];
   const sorted = (records) => numbers(records).sort((a, b) => a - b);
-  for (const query of [`from=${early}&until=${late}`, `backward=true&from=${late}&until=${early}`]) {
+  for (const query of [
+    `from=${early}&until=${late}`,
+    `backward=true&from=${late}&until=${early}`,
+  ]) {
     const records = await readAll("timed", `${query}&limit=40`);
     assert.deepEqual(sorted(records), range(350).slice(100), query);
   }

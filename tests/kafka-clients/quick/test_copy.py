@@ -345,7 +345,7 @@ def test_a_schema_header_stays_as_long_as_its_value(broker: Highwater, web: str)
     registry = Python(f"http://{web}").registry()
     in_header = {"schema.id.serializer": header_schema_id_serializer}
     avro = AvroSerializer(registry, avro_schema(id="long", email="string"), conf=in_header)
-    orders = [{"id": 1, "email": "ada"}, {"id": 2, "email": "bob"}]
+    orders = [{"id": 1, "email": "ada@example.com"}, {"id": 2, "email": "bob@example.com"}]
     for order in orders:
         context = SerializationContext(copy.source, MessageField.VALUE, [("trace", b"1")])
         value = avro(order, context)

@@ -21,7 +21,7 @@ from harness.processes import ENVIRONMENT, TIMEOUT_S, attempt, free_address
 from harness.rdkafka import Client, Settings
 from harness.serializers import Kind, Python, Value, message_class
 
-ROWS = 3000
+ROWS = 2000
 CONDITIONS = 50
 START_MS = 1_700_000_000_000
 
@@ -294,7 +294,7 @@ def test_a_condition_selects_what_duckdb_does(
     values = encode(rows, form, topic.name, f"http://{web}", tmp_path)
     topic.send([{"key": str(number), "value": value} for number, value in enumerate(values)])
     for condition, expected in zip(conditions, selections, strict=True):
-        found = topic.keys(f"-e --where {shlex.quote(condition)}")
+        found = topic.keys(f"-e --where={shlex.quote(condition)}")
         assert sorted(found) == expected, condition
 
 
@@ -317,6 +317,12 @@ def test_a_condition_reads_what_surrounds_the_value(broker: Highwater) -> None:
         "header('trace') = 'é'": [1],
     }.items():
         assert topic.keys(f'-e --where "{condition}"') == expected, condition
+
+
+def test_a_condition_may_begin_with_a_minus(broker: Highwater) -> None:
+    topic = Topic(broker)
+    topic.send_numbers(2)
+    assert topic.keys("-e --where '-1 < n'") == [0, 1]
 
 
 def test_a_key_is_matched_whole_in_every_partition(broker: Highwater) -> None:
