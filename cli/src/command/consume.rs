@@ -81,7 +81,8 @@ pub(crate) struct Options {
 
     /// Print only records that match this SQL condition on the fields of the value, or on _key,
     /// _value, _timestamp, _offset, _partition_id and header('NAME')
-    #[arg(long = "where", value_name = "CONDITION", conflicts_with = "queue")]
+    #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
+    #[arg(conflicts_with = "queue")]
     condition: Option<String>,
 
     /// Print only records with this key

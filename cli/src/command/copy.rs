@@ -60,7 +60,7 @@ pub(crate) struct Options {
 
     /// Copy only records that match this SQL condition. In a compacted destination, the others
     /// become tombstones
-    #[arg(long = "where", value_name = "CONDITION")]
+    #[arg(long = "where", value_name = "CONDITION", allow_hyphen_values = true)]
     condition: Option<String>,
 
     /// Build each value as a JSON object of these fields, separated by commas. `... AS _key` sets

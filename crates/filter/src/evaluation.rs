@@ -112,16 +112,10 @@ impl<'a> Evaluation<'a> {
         source: &'a str,
     ) -> Option<bool> {
         let right = self.operand(right);
-        let Some(ordering) = left.compare(&right) else {
+        let Some(ordering) = left.compare(&right, comparison.is_about_order()) else {
             self.doubt(Doubt::Incomparable(left.kind()?, right.kind()?), source);
             return None;
         };
-        if comparison.is_about_order()
-            && let (Value::Text(left), Value::Text(right)) = (left, &right)
-            && compare_numbers(left, right).is_some_and(|numeric| numeric != ordering)
-        {
-            self.doubt(Doubt::NumbersOrderedAsText, source);
-        }
         Some(comparison.holds_for(ordering))
     }
 

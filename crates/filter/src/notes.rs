@@ -9,7 +9,7 @@ use crate::value::Kind;
 /// A reader that has no end is told of a missing field after so many JSON keys or values.
 const DOCUMENTS_BEFORE_NOTE: u64 = 1000;
 
-/// Why a part of an expression is NULL for a record, or may not mean what the user expects.
+/// Why a part of an expression could not be judged for a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Doubt {
     NotJson(Part),
@@ -18,8 +18,6 @@ pub(crate) enum Doubt {
     Incomparable(Kind, Kind),
     /// A test or a function needs the first kind, and got the second.
     WrongKind(Kind, Kind),
-    /// Two texts spell numbers, which would be in another order.
-    NumbersOrderedAsText,
     /// The filter `field` has met a number, and wants other text.
     FieldIsNumber,
     /// The filter `field` has met an object or an array.
@@ -54,10 +52,6 @@ impl Doubt {
                 "`{source:.80}` is NULL for some records, because it needs {} and got {}",
                 needed.name(),
                 found.name()
-            ),
-            Self::NumbersOrderedAsText => format!(
-                "`{source:.80}` orders some numbers as text, where '10' is below '9', because both \
-                 sides are text; write a number without quotes"
             ),
             Self::FieldIsNumber => "the field is a number in some values, and the wanted text is \
                                     not; `field` only tests for equality"

@@ -61,6 +61,9 @@ fn true_conditions() {
         "_timestamp = TIMESTAMP '2026-01-01T01:00+01:00' AND _timestamp < '2026-01-02'",
         "_key = 'ada' AND \"_key\" = 'field' AND _offset = 10 AND _partition_id = 3",
         "header('trace') = 17 AND header('other') IS NULL",
+        "price < '100' AND price > '9.5' AND price <> '12.5' AND '12e4' < '9' AND '1-2' < '1-3'",
+        "at < '2026-01-01 09:30:00' AND at = '2026-01-01T09:00:00Z' AND at > '2026-01-01'",
+        "'2026-01-01T08:00:00Z' < '2026-01-01T08:00:00.5Z' AND '2026-01-01 a' < '2026-01-01 b'",
         "missing = 1 OR paid",
         "paid OR region = 'US' AND total = 0",
     ] {
@@ -146,7 +149,7 @@ fn deeply_nested_json_takes_no_stack() {
 
 #[test]
 fn notes_count_what_could_not_be_judged() {
-    let filter = filter("region IN (1, 2) OR price < '100' OR regoin = \"EU\"");
+    let filter = filter("region IN (1, 2) OR regoin = \"EU\"");
     for _ in 0..3 {
         assert!(!with_order(|order| filter.passes(order)));
     }
@@ -155,8 +158,6 @@ fn notes_count_what_could_not_be_judged() {
         [
             "`region IN (1, 2)` is NULL for some records, because the text is not a number (3 \
              records)",
-            "`price < '100'` orders some numbers as text, where '10' is below '9', because both \
-             sides are text; write a number without quotes (3 records)",
             "no scanned record has the field `regoin`",
             "no scanned record has the field `\"EU\"`; if you mean text, write it in single quotes",
         ]

@@ -96,10 +96,13 @@ impl<'a> Value<'a> {
     }
 
     /// Orders two values. Text is parsed if the other value is a number or a time. `None` if one
-    /// value is NULL, or if the two cannot be compared.
-    pub(crate) fn compare(&self, other: &Value<'_>) -> Option<Ordering> {
+    /// value is NULL, or if the two cannot be compared. `is_about_order` is false for a test of
+    /// equality.
+    pub(crate) fn compare(&self, other: &Value<'_>, is_about_order: bool) -> Option<Ordering> {
         match (self, other) {
-            (Self::Text(left), Value::Text(right)) => Some(left.as_bytes().cmp(right.as_bytes())),
+            (Self::Text(left), Value::Text(right)) => {
+                Some(compare_texts(left, right, is_about_order))
+            }
             (Self::Number(left) | Self::Text(left), Value::Number(right) | Value::Text(right)) => {
                 compare_numbers(left, right)
             }
@@ -123,6 +126,38 @@ impl<'a> Value<'a> {
             Self::Binary(bytes) => Some(Cow::Borrowed(bytes)),
         }
     }
+}
+
+/// JSON has no types for times and exact decimals, so schemas decode both to text. Such texts are
+/// ordered by what they spell. Digits are equal only if they are the same text, because `007` and
+/// `7` may be different ids.
+fn compare_texts(left: &str, right: &str, is_about_order: bool) -> Ordering {
+    if begins_with_date(left)
+        && begins_with_date(right)
+        && let Some(left) = parse_time(left)
+        && let Some(right) = parse_time(right)
+    {
+        return left.cmp(&right);
+    }
+    if is_about_order
+        && is_decimal(left)
+        && is_decimal(right)
+        && let Some(ordering) = compare_numbers(left, right)
+    {
+        return ordering;
+    }
+    left.cmp(right)
+}
+
+/// Whether the text has the hyphens of `2026-01-01`.
+fn begins_with_date(text: &str) -> bool {
+    matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, ..])
+}
+
+/// Leaves out the other spellings of floats, because `inf` is also a word and `12e4` a hash.
+fn is_decimal(text: &str) -> bool {
+    text.bytes()
+        .all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'))
 }
 
 /// Orders two numbers that are written as text. Integers compare exactly, also with floats.

@@ -209,6 +209,12 @@ const GENERATED_TESTS: [&str; 2] = [
 /// It hands the work of other crates to the runtime, and holds no rule.
 const SPAWNING: &str = "proto/src/task.rs";
 
+/// Whether `word` begins a name in `line`. `Operand::` does not name `rand::`.
+fn names(line: &str, word: &str) -> bool {
+    let mut matches = line.match_indices(word);
+    matches.any(|(start, _)| !line[..start].ends_with(char::is_alphanumeric))
+}
+
 #[test]
 fn pure_files_touch_no_clock_disk_network_or_randomness() {
     let sources = sources();
@@ -224,7 +230,7 @@ fn pure_files_touch_no_clock_disk_network_or_randomness() {
         };
         for (name, text) in sources.iter().filter(|(name, _)| is_pure(name)) {
             for (line, content) in before_tests(text) {
-                if !is_comment(content) && IMPURE.iter().any(|word| content.contains(word)) {
+                if !is_comment(content) && IMPURE.iter().any(|word| names(content, word)) {
                     wrong.push(format!("{name}:{line}: {}", content.trim()));
                 }
             }

@@ -60,11 +60,7 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
       defaultValue: contains,
       placeholder: "any text  ( / )",
     }),
-    field("Where", "where", {
-      defaultValue: where,
-      placeholder: "total > 100 AND region = 'EU'",
-      spellcheck: false,
-    }),
+    field("Where", "where", { defaultValue: where, placeholder: "total > 100 AND region = 'EU'" }),
     field("Key", "key", { defaultValue: key }),
     field("JSON field", "field", { defaultValue: path, placeholder: "user.id=42" }),
     field("Header", "header", { defaultValue: header, placeholder: "name:value" }),
