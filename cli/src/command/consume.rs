@@ -215,6 +215,9 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         limits = limits.and_new_partitions();
     }
     if limits.is_satisfied() {
+        if options.last || options.until.is_some() {
+            context.note("there are no records between the start and the end of this read");
+        }
         let checked = client.admin().check_may_read(topic).await;
         return checked.map_err(|error| explain(&what, &error));
     }

@@ -26,6 +26,7 @@ use self::topics::Topics;
 use self::transform::Transform;
 use super::consume_group::offset_reset;
 use super::printing::parse_where;
+use super::produce::{BATCH_BYTES_MAX, Codec};
 use crate::broker_watch;
 use crate::group_backlog::Backlog;
 
@@ -74,6 +75,10 @@ pub(crate) struct Options {
 
     #[command(flatten)]
     schemas: SchemaOptions,
+
+    /// Compression codec for the copies, whatever the source uses
+    #[arg(short = 'z', long, value_name = "CODEC", default_value = "none")]
+    compression: Codec,
 
     /// Write records that cannot be decoded, or that the destination refuses, unchanged to this
     /// topic [default: stop at such a record]
@@ -246,6 +251,12 @@ impl Options {
             .client_id("highwater-copy")
             .offset_label(&topics.offset_label())
             .exactly_once();
-        member.build().await.map_err(|error| explain(what, &error))
+        let mut member = member
+            .build()
+            .await
+            .map_err(|error| explain(what, &error))?;
+        let producer = client.producer().max_batch_bytes(BATCH_BYTES_MAX);
+        member.produce_with(producer.compression(self.compression.into()));
+        Ok(member)
     }
 }

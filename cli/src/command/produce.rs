@@ -33,7 +33,7 @@ use highwater_commands::ownership::Ownership;
 use highwater_commands::{pair, positions, topic_names};
 
 /// The highest `max.message.bytes` that a topic can have.
-const BATCH_BYTES_MAX: usize = 16 << 20;
+pub(super) const BATCH_BYTES_MAX: usize = 16 << 20;
 /// Records above this size have a batch of their own, and may be too large for the topic.
 const LARGE_RECORD_BYTES: usize = 128 << 10;
 
@@ -130,7 +130,7 @@ impl From<When> for Acks {
 
 /// Compressions, as they are called on the command line.
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Codec {
+pub(super) enum Codec {
     None,
     Gzip,
     Snappy,

@@ -13,6 +13,8 @@ use crate::{ConsumedRecord, Error, ProducerBuilder, Record, StartOffset, Transac
 pub(super) struct ExactlyOnce {
     /// Made at the first commit after each join.
     pub(super) producer: Option<TransactionalProducer>,
+    /// The settings of that producer. `None` for the defaults.
+    producer_settings: Option<ProducerBuilder>,
     /// A partition went away with records that were received and not committed. Its next owner
     /// processes them again, so their results must not be committed here.
     is_stale: bool,
@@ -70,6 +72,14 @@ impl GroupConsumer {
                 return Err(Error::config("commit_and_produce", problem));
             }
             self.commit_with(records.into_iter().collect()).await
+        }
+    }
+
+    /// Sets up the producer of [`GroupConsumer::commit_and_produce`], before its first call.
+    #[doc(hidden)] // For our own tools.
+    pub fn produce_with(&mut self, settings: ProducerBuilder) {
+        if let Some(state) = &mut self.exactly_once {
+            state.producer_settings = Some(settings);
         }
     }
 
@@ -201,9 +211,9 @@ impl GroupConsumer {
             cluster: Arc::clone(&self.cluster),
             shared: Arc::clone(&self.shared),
         };
-        let producer = member
-            .lane(0, ProducerBuilder::new(Arc::clone(&self.cluster)))
-            .await?;
+        let settings = self.exactly_once()?.producer_settings.clone();
+        let settings = settings.unwrap_or_else(|| ProducerBuilder::new(Arc::clone(&self.cluster)));
+        let producer = member.lane(0, settings).await?;
         Ok(self.exactly_once()?.producer.insert(producer).clone())
     }
 

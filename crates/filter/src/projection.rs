@@ -75,10 +75,13 @@ impl Projection {
         self.list.drops_headers
     }
 
-    /// Whether records with equal keys also have equal keys afterwards.
+    /// Whether the key is kept, or is computed from the old key alone.
     pub fn keeps_keys_together(&self) -> bool {
-        let key = self.list.key.as_ref();
-        key.is_none_or(Operand::depends_only_on_key)
+        match &self.list.key {
+            None => true,
+            Some(Operand::Constant(_)) => false,
+            Some(key) => key.depends_only_on_key(),
+        }
     }
 
     /// Builds the new key and value.

@@ -286,8 +286,9 @@ fn a_projection_knows_what_it_reads_and_replaces() {
     assert!(keys_only.reads(Part::Key) && !keys_only.reads(Part::Value));
     assert!(keys_only.replaces(Part::Key) && !keys_only.replaces(Part::Value));
     assert!(keys_only.keeps_keys_together() && keys_only.drops_headers());
-    let by_field = Projection::parse("coalesce(_key, id) AS _key, id").unwrap();
-    assert!(!by_field.keeps_keys_together());
+    for list in ["coalesce(_key, id) AS _key, id", "NULL AS _key, id"] {
+        assert!(!Projection::parse(list).unwrap().keeps_keys_together());
+    }
     let binary = Content::Stored(b"\xff");
     for list in ["id", "_key AS id"] {
         let projection = Projection::parse(list).unwrap();

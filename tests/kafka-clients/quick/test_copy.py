@@ -452,6 +452,14 @@ def test_a_record_that_is_too_large_for_the_destination(broker: Highwater) -> No
     check_bad_record(copy, good, random.randbytes(3000), f'topic "{copy.destination}" refuses it')
 
 
+def test_a_record_that_fits_only_when_it_is_compressed(broker: Highwater) -> None:
+    copy = Copy(broker, destination_config={"max.message.bytes": "2000"})
+    copy.send_values([b"a" * 100_000])
+    assert "to compress the copies: -z zstd" in copy.run(status=1)
+    copy.run("-z zstd")
+    assert [record.value() for record in copy.copied()] == [b"a" * 100_000]
+
+
 def test_a_record_that_fails_the_validation_of_the_destination(broker: Highwater, web: str) -> None:
     copy = Copy(broker, destination_config={"schema.validation.value": "full"})
     avro = AvroSerializer(Python(f"http://{web}").registry(), avro_schema(id="long"))

@@ -305,11 +305,16 @@ impl<'a> Copier<'a> {
             output.topic.name,
             refusal(error)
         );
+        let advise = |failure: Failure| match error.reason() {
+            Reason::MessageTooLarge => failure.remedy("to compress the copies: -z zstd"),
+            _ => failure,
+        };
         if refused.counts.dead_letters > 0 {
-            return Err(self.bad_record(record, &why));
+            return Err(advise(self.bad_record(record, &why)));
         }
         let mut batch = Batch::default();
-        self.add_dead_letter(record, &why, &mut batch)?;
+        self.add_dead_letter(record, &why, &mut batch)
+            .map_err(advise)?;
         batch.counts.read = 1;
         batch.last_input = refused.last_input;
         batch.failure = refused.failure;

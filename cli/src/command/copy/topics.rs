@@ -72,7 +72,8 @@ impl<'a> Topics<'a> {
         let destination = Topic::look_up(&admin, &options.destination, "write", what).await?;
         let mut dead_letters = None;
         if let Some(name) = &options.dead_letter {
-            dead_letters = Some(Topic::look_up(&admin, name, "write", what).await?);
+            let what = format!("cannot write dead letters to topic \"{name}\"");
+            dead_letters = Some(Topic::look_up(&admin, name, "write", &what).await?);
         }
         let described = match admin.topic_with_configs(destination.name).await {
             Ok(described) => described,
