@@ -83,6 +83,10 @@ impl World {
     ) -> Self {
         let (mut chance, bug) = (Chance::new(seed), options.bug);
         let mut plan = Plan::draw(&mut chance);
+        if bug == Some(Bug::LeaseUnderPause) {
+            // It shows only while two replicas believe that they lead, which other perils prevent.
+            plan.perils = vec![Peril::Partition];
+        }
         let management = adjust(&mut plan, &mut chance);
         let nodes = (0..plan.nodes).map(|at| Node::new(NodeId(at), &plan, chance.split(), bug));
         let mut world = Self {
