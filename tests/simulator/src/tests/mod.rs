@@ -199,7 +199,7 @@ fn the_seventieth_broker_joins_by_a_snapshot_and_is_filled() {
 #[test]
 fn a_segment_is_fetched_whole_where_logs_are_compacted() {
     // Few seeds do. The first does today, and may be another one after a change of the simulator.
-    let is_refilled = std::iter::once(40).chain(0..400).any(|seed| {
+    let is_refilled = std::iter::once(175).chain(0..400).any(|seed| {
         eprintln!("seed {seed} is tried for a refilled segment");
         let counts = clean([seed], &Options::default());
         counts[Counter::RefilledSegments] > 0 && counts[Counter::CompactedRecords] > 0
