@@ -88,7 +88,7 @@ impl GroupConsumer {
     #[doc(hidden)] // For our own tools.
     pub fn put_back(&mut self, record: &ConsumedRecord) {
         let start = StartOffset::at(record.offset);
-        // A partition that is no longer assigned is not committed either.
+        // The seek fails only for a partition of another member, which is not committed here.
         drop(self.consumer.seek(&record.topic, record.partition, start));
     }
 

@@ -62,7 +62,7 @@ impl Projection {
         self.fields.is_read(part)
     }
 
-    /// Whether the list builds this part anew. Otherwise the part keeps its bytes.
+    /// Whether the list builds a new key or value. Otherwise the part keeps its bytes.
     pub fn replaces(&self, part: Part) -> bool {
         match part {
             Part::Key => self.list.key.is_some(),
