@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use highwater_proto::{Reason, TopicPartition};
+use highwater_proto::{Offset, Reason, TopicPartition};
 
 use super::membership::{Owned, is_removal};
 use super::{GroupConsumer, MemberHandle, Offsets};
@@ -93,11 +93,14 @@ impl GroupConsumer {
     }
 
     /// Whether a commit would move an offset. That can be so without a record, because a position
-    /// also passes transaction markers and aborted records.
+    /// also passes transaction markers and aborted records. The input of a failed call does not
+    /// count, because it will be delivered again.
     #[doc(hidden)] // For our own tools.
     #[must_use]
     pub fn has_uncommitted(&self) -> bool {
-        !self.received().is_empty()
+        let state = self.exactly_once.as_ref();
+        let must_redeliver = state.is_some_and(|state| state.must_redeliver);
+        !must_redeliver && !self.received().is_empty()
     }
 
     async fn commit_with(&mut self, records: Vec<Record<'_>>) -> Result<bool, Error> {
@@ -143,8 +146,7 @@ impl GroupConsumer {
 
     /// Seeks back to the input of a call that failed, so that no later call commits that input
     /// without its output.
-    #[doc(hidden)] // For our own tools.
-    pub fn redeliver_failed_input(&mut self) -> Result<(), Error> {
+    pub(super) fn redeliver_failed_input(&mut self) -> Result<(), Error> {
         if let Some(state) = &mut self.exactly_once
             && state.must_redeliver
         {
@@ -152,6 +154,14 @@ impl GroupConsumer {
             self.rewind()?;
         }
         Ok(())
+    }
+
+    /// The first offset of a partition's input that a failed call will have delivered again.
+    pub(super) fn failed_input(&self, topic: &str, partition: u32) -> Option<Offset> {
+        if !self.exactly_once.as_ref()?.must_redeliver {
+            return None;
+        }
+        self.processed.first_unprocessed(&topic.into(), partition)
     }
 
     /// Notes that a partition is about to go away.

@@ -297,7 +297,8 @@ impl GroupConsumer {
     /// The offset of the next record to receive; see [`Consumer::position`].
     #[must_use]
     pub fn position(&self, topic: &str, partition: u32) -> Option<Offset> {
-        self.consumer.position(topic, partition)
+        let failed_input = self.failed_input(topic, partition);
+        failed_input.or_else(|| self.consumer.position(topic, partition))
     }
 
     /// Continues reading a partition from another position. The next commit stores that position.

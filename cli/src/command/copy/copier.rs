@@ -279,9 +279,7 @@ impl<'a> Copier<'a> {
                 Err(_) if batch.counts.read > 1 => {
                     self.suspects = batch.counts.read;
                     self.limit = batch.counts.read / 2;
-                    // At once, or the positions would say that the refused input has been copied.
-                    let rewound = self.consumer.redeliver_failed_input();
-                    return rewound.map_err(|error| self.explain_reading(&error));
+                    return Ok(());
                 }
                 Err(error) => batch = self.replace_refused(batch, &error)?,
             }
