@@ -127,6 +127,11 @@ impl OffsetSpec {
         Some(format!("until {time}{doubt}"))
     }
 
+    /// Reads the value of a command's option, in which `@-1h` counts from the current time.
+    pub fn parse_option(text: &str) -> Result<Self, Error> {
+        Self::parse(text, Timestamp::now())
+    }
+
     /// Reads an offset; `now` is what `@-1h` counts from.
     pub fn parse(text: &str, now: Timestamp) -> Result<Self, Error> {
         let time_ms = |text| time_spec::parse_ms(text, &now.to_zoned_datetime(TimeZone::system()));

@@ -7,7 +7,6 @@ use highwater_client::{Admin, Client, Error, Offset, Producer, Record, TopicSumm
 use highwater_proto::CollectTree as _;
 use highwater_streams_plan::{INPUTS_KEY, Input, PLAN_KEY, Plan, UNFINISHED, topics};
 use highwater_terminal::{Table, counted};
-use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -40,7 +39,7 @@ pub(crate) struct Options {
     /// Where to resume in each input: earliest, latest, -N (records before the end) or @TIME.
     /// Tables are read from their start
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
-    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(value_parser = OffsetSpec::parse_option)]
     #[arg(add = offset_spec::completer())]
     to: OffsetSpec,
 

@@ -55,7 +55,7 @@ pub(crate) struct Options {
     /// Where to resume in each partition: start, end, N, +N (after the start), -N (before the end)
     /// or @TIME
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
-    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(value_parser = OffsetSpec::parse_option)]
     #[arg(add = offset_spec::completer())]
     #[arg(required_unless_present = "to_file", conflicts_with = "to_file")]
     to: Option<OffsetSpec>,

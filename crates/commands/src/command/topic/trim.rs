@@ -48,7 +48,7 @@ pub(crate) struct Options {
         value_name = "OFFSET",
         allow_hyphen_values = true
     )]
-    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(value_parser = OffsetSpec::parse_option)]
     #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
