@@ -109,7 +109,7 @@ impl ConsumeLimits {
     }
 
     /// Whether the record at `offset` of `partition` is within the limits.
-    pub(crate) fn wants(&self, partition: u32, offset: u64) -> bool {
+    fn wants(&self, partition: u32, offset: u64) -> bool {
         if self.remaining == Some(0) {
             return false;
         }
@@ -119,12 +119,25 @@ impl ConsumeLimits {
         }
     }
 
-    /// The same, and counts the record if it is wanted. Records of a partition are shown in order.
-    pub(crate) fn take(&mut self, partition: u32, offset: u64) -> bool {
+    /// The same, and notes that the record was read. Records of a partition are shown in order.
+    pub(crate) fn admit(&mut self, partition: u32, offset: u64) -> bool {
         let is_wanted = self.wants(partition, offset);
         self.reach(partition, offset + 1);
-        if is_wanted && let Some(remaining) = &mut self.remaining {
+        is_wanted
+    }
+
+    /// Counts an admitted record towards `-n`.
+    pub(crate) fn count_one(&mut self) {
+        if let Some(remaining) = &mut self.remaining {
             *remaining -= 1;
+        }
+    }
+
+    /// Admits and counts a record.
+    pub(crate) fn take(&mut self, partition: u32, offset: u64) -> bool {
+        let is_wanted = self.admit(partition, offset);
+        if is_wanted {
+            self.count_one();
         }
         is_wanted
     }

@@ -14,8 +14,8 @@ use tower::Service;
 use crate::cluster::{Cluster, Settings, current_runtime};
 use crate::credentials::Credentials;
 use crate::{
-    Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, QueueBuilder, Statistics, Tls,
-    address,
+    Admin, ConsumerBuilder, Error, Event, Health, ProducerBuilder, QueueBuilder, Search,
+    Statistics, Tls, address,
 };
 
 /// A connection to a cluster, from which producers, consumers and admins are made. Clones share the
@@ -70,6 +70,11 @@ impl Client {
     /// Makes a worker of the share group `group`, which takes single records and acknowledges each.
     pub fn queue(&self, group: &str) -> QueueBuilder {
         QueueBuilder::new(Arc::clone(&self.cluster), group)
+    }
+
+    /// Makes a search for the records of one partition that have a key or meet a condition.
+    pub fn search(&self, topic: &str, partition: u32) -> Search {
+        Search::new(Arc::clone(&self.cluster), topic, partition)
     }
 
     /// Manages topics, consumer groups and brokers.

@@ -92,6 +92,7 @@ mod retry;
 mod rpc;
 #[cfg(feature = "schemas")]
 pub mod schemas;
+mod search;
 #[cfg_attr(
     not(feature = "tools"),
     allow(unreachable_pub, reason = "only `tools` exports it")
@@ -159,6 +160,7 @@ pub use recovery::{
     InterruptedTransaction, OfflinePartition, OtherReplica, RemainingReplica, SilentBroker,
     TransactionFate,
 };
+pub use search::{Search, SearchPage};
 #[cfg(feature = "tools")]
 pub use shortcut::{DirectCall, Shortcut};
 pub use tls::{Tls, TlsProblem};

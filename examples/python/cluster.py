@@ -13,6 +13,7 @@ from highwater.v1.fetch_pb2_grpc import FetchServiceStub
 from highwater.v1.groups_pb2_grpc import GroupsServiceStub
 from highwater.v1.offsets_pb2_grpc import OffsetsServiceStub
 from highwater.v1.produce_pb2_grpc import ProduceServiceStub
+from highwater.v1.search_pb2_grpc import SearchServiceStub
 from login import open_channel
 
 # How long to retry retriable errors, and the longest wait for one answer, both in seconds.
@@ -57,6 +58,7 @@ class Broker:
         self.cluster = ClusterServiceStub(channel)
         self.produce = ProduceServiceStub(channel)
         self.fetch = FetchServiceStub(channel)
+        self.search = SearchServiceStub(channel)
         self.offsets = OffsetsServiceStub(channel)
         self.groups = GroupsServiceStub(channel)
 

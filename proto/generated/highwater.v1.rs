@@ -6432,6 +6432,127 @@ pub struct DamagedRange {
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
 }
+/// What to search, and how much to return.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchRequest {
+    /// The partition. Send it to the partition's leader.
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<TopicPartition>,
+    /// The first offset to search. Absent: the first that the partition holds.
+    #[prost(uint64, optional, tag = "2")]
+    pub start_offset: ::core::option::Option<u64>,
+    /// The offset after the last one to search. Absent, or beyond the end: the last stable offset.
+    #[prost(uint64, optional, tag = "3")]
+    pub end_offset: ::core::option::Option<u64>,
+    /// Search from the end of the range towards its start, and return the newest record first.
+    #[prost(bool, tag = "4")]
+    pub backward: bool,
+    /// Absent: every record matches.
+    #[prost(message, optional, tag = "5")]
+    pub filter: ::core::option::Option<SearchFilter>,
+    /// Return at most this many records. 0: no limit.
+    #[prost(uint32, tag = "6")]
+    pub max_records: u32,
+    /// Stop once the records take this many bytes. Each record and each header counts as 160 bytes
+    /// more than its contents. 0: `fetch.default_partition_bytes`. At most `fetch.max_bytes`.
+    #[prost(uint32, tag = "7")]
+    pub max_bytes: u32,
+    /// Respond after this many milliseconds, even without a match. 0, or more than 1000: 1000.
+    #[prost(uint32, tag = "8")]
+    pub max_wait_ms: u32,
+    /// If records at the start of a forward search are deleted, skip them with a note instead of
+    /// failing with OFFSET_OUT_OF_RANGE. A backward search always ends at the first record held.
+    #[prost(bool, tag = "9")]
+    pub skip_deleted: bool,
+    /// Skip a batch that cannot be decoded with a note, instead of failing with DATA_LOSS.
+    #[prost(bool, tag = "10")]
+    pub skip_unreadable: bool,
+}
+/// A record matches if it passes all tests that are present.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchFilter {
+    /// A condition in the syntax of SQL's WHERE; see docs/reference/filters.md.
+    #[prost(string, optional, tag = "1")]
+    pub condition: ::core::option::Option<::prost::alloc::string::String>,
+    /// The key has these bytes. A key that is decoded must have them as its text or as its JSON.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// The record has a header with this name and, if a value is present, with this value.
+    #[prost(message, optional, tag = "3")]
+    pub header: ::core::option::Option<Header>,
+    /// The key, the value or a header contains this text.
+    #[prost(string, optional, tag = "4")]
+    pub contains: ::core::option::Option<::prost::alloc::string::String>,
+    /// A field of the value is equal to a text.
+    #[prost(message, optional, tag = "5")]
+    pub field: ::core::option::Option<FieldTest>,
+    /// Whether keys and values that have a schema id are tested as JSON. Absent: true. Only schemas
+    /// that the caller may read are used. The matches are always returned as they are stored.
+    #[prost(bool, optional, tag = "6")]
+    pub decode: ::core::option::Option<bool>,
+    /// The Protobuf message to decode a record as, if its bytes fit two messages of its schema.
+    #[prost(string, optional, tag = "7")]
+    pub preferred_message: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// Tests one field of a JSON value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FieldTest {
+    /// The names that lead to the field, separated by dots, such as `customer.id`.
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+    /// The field is this text, or the number, `true`, `false` or `null` that the text spells.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
+/// The matches in a part of the range.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchResponse {
+    /// The matches, in the direction of the search.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// The first offset that is left to search.
+    #[prost(uint64, tag = "2")]
+    pub start_offset: u64,
+    /// The offset after the last one that is left. If equal to `start_offset`, the search is complete.
+    #[prost(uint64, tag = "3")]
+    pub end_offset: u64,
+    /// The timestamp of the last record that was tested, in the direction of the search.
+    #[prost(int64, optional, tag = "4")]
+    pub reached_timestamp_ms: ::core::option::Option<i64>,
+    /// How many records were tested. Records that the key index rules out are not tested.
+    #[prost(uint64, tag = "5")]
+    pub scanned_records: u64,
+    /// The stored size of the batches that were read.
+    #[prost(uint64, tag = "6")]
+    pub scanned_bytes: u64,
+    /// What could not be judged in this part of the range.
+    #[prost(message, optional, tag = "7")]
+    pub notes: ::core::option::Option<SearchNotes>,
+}
+/// The reasons why records may have been passed over by mistake.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SearchNotes {
+    /// One note for each reason.
+    #[prost(message, repeated, tag = "1")]
+    pub notes: ::prost::alloc::vec::Vec<SearchNote>,
+    /// The fields of the filter that some tested record has.
+    #[prost(string, repeated, tag = "2")]
+    pub found_fields: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// One reason why records could not be judged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SearchNote {
+    /// The reason, for people. Notes with equal texts are about the same reason.
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// How many records it applies to. 0 if they are not counted.
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// Present if the note says that no tested record has this field. Ignore the note if another
+    /// response lists the field in `found_fields`.
+    #[prost(string, optional, tag = "3")]
+    pub missing_field: ::core::option::Option<::prost::alloc::string::String>,
+}
 /// Asks for slow operations.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSlowOperationsRequest {

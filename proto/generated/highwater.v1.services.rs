@@ -863,6 +863,31 @@ pub mod scrub_service_client {
         }
     }
 }
+pub mod search_service {
+    use crate::rpc;
+    pub static SEARCH: rpc::Unary<super::SearchRequest, super::SearchResponse> =
+        rpc::Unary::new("/highwater.v1.SearchService/Search");
+}
+pub mod search_service_client {
+    use crate::rpc;
+    #[derive(Debug, Clone)]
+    pub struct SearchServiceClient<T>(rpc::Client<T>);
+    impl<T: rpc::Transport> SearchServiceClient<T> {
+        pub fn new(transport: T) -> Self {
+            Self(rpc::Client::new(transport))
+        }
+        #[must_use]
+        pub fn max_decoding_message_size(self, bytes: usize) -> Self {
+            Self(self.0.max_decoding_message_size(bytes))
+        }
+        pub fn search(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SearchRequest>,
+        ) -> rpc::Call<'_, super::SearchResponse> {
+            self.0.unary(&super::search_service::SEARCH, request.into_request())
+        }
+    }
+}
 pub mod slow_log_service {
     use crate::rpc;
     pub static LIST_SLOW_OPERATIONS: rpc::Unary<super::ListSlowOperationsRequest, super::ListSlowOperationsResponse> =

@@ -18,6 +18,7 @@ pub mod queue;
 mod re2;
 mod reason;
 pub mod rpc;
+mod search;
 mod sort_indirect;
 pub mod task;
 mod topic_name;

@@ -329,6 +329,11 @@ impl Store {
         begun
     }
 
+    /// The data directory, for files that belong to no log.
+    pub fn fs(&self) -> &Arc<dyn Fs> {
+        &self.directory.fs
+    }
+
     /// Disk space, as measured for refusing records.
     pub fn space(&self) -> Space {
         self.directory.space()

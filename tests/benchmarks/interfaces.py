@@ -70,6 +70,7 @@ class Broker:
     grpc: str
     kafka: str
     web: str
+    http: str
 
     def cpu_seconds(self) -> float:
         """Reads the process's CPU clock, because /proc counts in steps of 10 ms."""
@@ -146,16 +147,17 @@ def ask(connection: HTTPConnection, method: str, path: str, body: str = "") -> d
 
 
 @contextmanager
-def started(folder: Path) -> Iterator[Broker]:
-    grpc, kafka, web = free_address(), free_address(), free_address()
+def started(folder: Path, *settings: str) -> Iterator[Broker]:
+    grpc, kafka, web, http = (free_address() for _ in range(4))
     flags = (
         f"--data-dir {folder}/data --listen {grpc} --kafka-listen {kafka} "
-        f"--http-listen {free_address()} --peer-listen {free_address()} "
+        f"--http-listen {http} --peer-listen {free_address()} "
         f"--set server.web.address={web}"
     )
+    flags += "".join(f" --set {setting}" for setting in settings)
     with Process(folder / "broker.log", binary("highwater-broker"), *flags.split()) as process:
         process.wait_for_output("ready 127.0.0.1:")
-        yield Broker(process, grpc, kafka, web)
+        yield Broker(process, grpc, kafka, web, http)
 
 
 def with_records(broker: Broker, folder: Path, pairs: int, count: int) -> Iterator[Figure]:

@@ -28,7 +28,8 @@ async fn flights_are_stored() -> Result<(), Box<dyn std::error::Error>> {
 
 type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
-const PAGES: [&str; 4] = [
+const PAGES: [&str; 5] = [
+    include_str!("../../docs/build/find.md"),
     include_str!("../../docs/build/programs.md"),
     include_str!("../../docs/build/queues.md"),
     include_str!("../../docs/build/schemas.md"),
@@ -254,4 +255,25 @@ async fn an_order_is_encoded_and_decoded_with_its_schema() {
     let stage = Stage::with(NewTopic::new("orders"), &[]).await;
     let decoded = in_time(encode_and_decode(&stage.client, Order { id: 7 })).await;
     assert_eq!(decoded.unwrap().id, 7);
+}
+
+#[rustfmt::skip]
+#[tokio::test]
+async fn a_program_searches() -> Outcome {
+    let stage = Stage::with(NewTopic::new("orders").partitions(1), &[]).await;
+    let client = &stage.client;
+    let order = Record::to("orders").value(r#"{"total":120}"#);
+    client.producer().build()?.send(order).await?.await?;
+
+    let mut search = client.search("orders", 0).condition("total > 100").backward();
+    while let Some(page) = search.next_page().await? {
+        for record in page.records {
+            println!("found offset {}", record.offset);
+        }
+    }
+    for note in search.notes() {
+        eprintln!("{note}");
+    }
+    assert_eq!(search.notes(), [""; 0]);
+    Ok(())
 }

@@ -11,4 +11,5 @@ mod queues;
 mod released;
 mod samples;
 mod schemas;
+mod search;
 mod security;

@@ -79,6 +79,9 @@ fn request(method: &str) -> Vec<u8> {
             partitions: vec![fetch()],
             max_bytes: 1
         }),
+        "Search" => message!(SearchRequest {
+            partition: partition()
+        }),
         "Subscribe" => {
             let assign = v1::SubscribeAssign {
                 partitions: vec![fetch()],

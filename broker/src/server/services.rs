@@ -72,6 +72,20 @@ impl Services<'_> {
         )
     }
 
+    /// Also starts the task that builds the searcher's indexes.
+    fn searcher(&self, reader: &Arc<Reader>, schemas: &ops::Schemas) -> Arc<ops::Searcher> {
+        let health = Arc::clone(&self.node.health);
+        let fs = Arc::clone(health.store().fs());
+        let searcher = ops::Searcher::new(Arc::clone(reader), Arc::clone(&schemas.0), fs);
+        let searcher = Arc::new(searcher);
+        let indexer = ops::Indexer {
+            searcher: Arc::clone(&searcher),
+            health,
+        };
+        self.node.spawn_until(|stop| indexer.run(stop));
+        searcher
+    }
+
     fn queues(&self, reader: &Arc<Reader>, authorizer: Arc<Authorizer>) -> ops::Queues {
         let (leaders, controller) = (&self.node.queue_leaders, &self.node.controller);
         ops::Queues::new(
@@ -194,6 +208,7 @@ impl Services<'_> {
         let appender = Arc::new(self.appender(&schemas));
         let reader = Arc::new(self.reader());
         let queues = Arc::new(self.queues(&reader, Arc::clone(&access.authorizer)));
+        let searcher = self.searcher(&reader, &schemas);
         Operations {
             authenticator: Arc::new(self.authenticator()),
             authorizer: Arc::clone(&access.authorizer),
@@ -209,6 +224,7 @@ impl Services<'_> {
             appender,
             queues,
             reader,
+            searcher,
             groups,
             topics: self.topics(),
             schemas,

@@ -255,6 +255,21 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             .encode_to_vec(),
         ),
         (
+            "/highwater.v1.SearchService/Search",
+            v1::SearchRequest {
+                partition: Some(named("fuzzed", 0)),
+                end_offset: Some(9),
+                backward: true,
+                filter: Some(v1::SearchFilter {
+                    condition: Some("_key IN ('a', 1) OR id > 0".to_owned()),
+                    ..Default::default()
+                }),
+                max_records: 2,
+                ..Default::default()
+            }
+            .encode_to_vec(),
+        ),
+        (
             "/highwater.v1.ScrubService/Scrub",
             v1::ScrubRequest {
                 topic: fuzzed(),

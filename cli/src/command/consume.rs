@@ -1,21 +1,26 @@
 //! `highwater consume`: records are printed as they come.
 
 mod output;
+mod search;
+mod source;
 
 use std::io::{self, IsTerminal};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use highwater_client::{Client, ConsumerBuilder, Isolation, Offset, Reason, StartOffset};
+use highwater_client::{Client, ConsumerBuilder, Isolation, Offset, Reason, Search, StartOffset};
 use highwater_formats::Format;
 use highwater_formats::filtering::RecordFilter;
 use highwater_formats::format_string::FormatString;
 use highwater_formats::printer::{Form, Printer};
 use highwater_formats::schemas::Decoding;
+use highwater_proto::v1::{SearchFilter, SearchNotes};
 use highwater_terminal::{Progress, counted, parse_count, parse_partition};
 use jiff::Timestamp;
 
 use self::output::{Output, Selection};
+use self::search::{PartitionSearch, Searches};
+use self::source::Source;
 use super::consume_group::{self, Job};
 use super::consume_queue;
 use super::printing::{SKIP_DELETED, explain_reading, parse_where, tell_of_skipped};
@@ -69,14 +74,14 @@ pub(crate) struct Options {
         default_value = "start",
         allow_hyphen_values = true
     )]
-    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(value_parser = OffsetSpec::parse_option)]
     #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
     /// Where to stop, in the same forms as --offset. The record there is not printed. Implies -e
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     #[arg(conflicts_with_all = ["group", "queue", "table"])]
-    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(value_parser = OffsetSpec::parse_option)]
     until: Option<OffsetSpec>,
 
     /// Print only records that match this SQL condition on the fields of the value, or on _key,
@@ -194,7 +199,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let form = options.form(context)?;
     options.check_output_for_queue(&what)?;
     options.check_filter_for_table(&what)?;
-    let filter = parse_where(options.condition.as_deref(), options.key.as_deref())?;
+    let filter = parse_where(&options.tests())?;
     let named = (options.client_id.iter()).fold(context.client(), |it, id| it.client_id(id));
     let client = context.connect_by(named, &what).await?;
     let mut decoder = client.schemas().decoder();
@@ -221,9 +226,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         let checked = client.admin().check_may_read(topic).await;
         return checked.map_err(|error| explain(&what, &error));
     }
-    let building = options.consumer(&client, &positions, &limits, follows);
-    let built = building.build().await;
-    let consumer = built.map_err(|error| explain(&what, &error))?;
+    let mut source = options.source(&client, &positions, &limits, follows);
     let mut selection = Selection {
         limits,
         table,
@@ -236,7 +239,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let mut output = Output::new(printer, decoding, &selection, &progress);
     let activity = || activity(&progress, has_total);
     let printed = tokio::select! {
-        printed = output.print_all(consumer, topic, &mut selection) => printed,
+        printed = source.print_all(topic, &mut selection, &mut output, &progress) => printed,
         status = interrupts.next() => {
             context.end_with(status);
             Ok(())
@@ -248,11 +251,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     progress.finish();
     // What was read is worth printing, whatever ended the reading.
     let flushed = output.flush();
-    for note in selection
-        .filter
-        .iter()
-        .flat_map(RecordFilter::take_last_notes)
-    {
+    for note in source.last_notes(&selection) {
         context.note(&note);
     }
     let printed = printed.and(flushed.map(|_reader| ()));
@@ -486,6 +485,57 @@ impl Options {
         }
         read(&rest).await?;
         Ok(Some(scan.into_table(positions)))
+    }
+
+    fn tests(&self) -> SearchFilter {
+        SearchFilter {
+            condition: self.condition.clone(),
+            key: self.key.clone().map(Into::into),
+            preferred_message: self.message.clone(),
+            ..SearchFilter::default()
+        }
+    }
+
+    /// The leaders search if they can: they see only committed records, and know no table.
+    fn source<'a>(
+        &self,
+        client: &Client,
+        positions: &'a [Position],
+        limits: &ConsumeLimits,
+        follows: bool,
+    ) -> Source<'a> {
+        let has_filter = self.condition.is_some() || self.key.is_some();
+        let is_for_leaders = self.isolation == Isolation::Committed && self.rack.is_none();
+        if !has_filter || !self.has_end() || self.table || !is_for_leaders {
+            return Source::Consumer(self.consumer(client, positions, limits, follows));
+        }
+        let searches = positions.iter().map(|position| {
+            let search = self.search(client, position.partition);
+            PartitionSearch::new(search, position)
+        });
+        Source::Searches(Searches {
+            partitions: searches.collect(),
+            count: self.count,
+            last_value: self.last.then(LastValue::default),
+            notes: SearchNotes::default(),
+        })
+    }
+
+    fn search(&self, client: &Client, partition: u32) -> Search {
+        let mut search = client.search(&self.topic, partition).filter(self.tests());
+        if self.last {
+            search = search.backward().page_records(1);
+        }
+        if let Some(count) = self.count {
+            search = search.page_records(u32::try_from(count).unwrap_or(u32::MAX));
+        }
+        if self.skip_deleted {
+            search = search.skip_deleted();
+        }
+        if self.skip_unreadable {
+            search = search.skip_unreadable();
+        }
+        search
     }
 
     fn consumer_in_rack(&self, client: &Client) -> ConsumerBuilder {

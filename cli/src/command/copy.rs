@@ -17,16 +17,16 @@ use highwater_commands::interrupts::Interrupts;
 use highwater_commands::offset_spec::{self, OffsetSpec};
 use highwater_commands::{group_names, topic_names};
 use highwater_filter::{Part, Projection};
-use highwater_formats::schemas::{Encoding, SchemaOptions};
+use highwater_formats::schemas::SchemaOptions;
+use highwater_proto::v1::SearchFilter;
 use highwater_terminal::Progress;
-use jiff::Timestamp;
 
 use self::copier::Copier;
 use self::topics::Topics;
 use self::transform::Transform;
 use super::consume_group::offset_reset;
 use super::printing::parse_where;
-use super::produce::{BATCH_BYTES_MAX, Codec};
+use super::produce::{BATCH_BYTES_MAX, Codec, fetch_encoding};
 use crate::broker_watch;
 use crate::group_backlog::Backlog;
 
@@ -97,7 +97,7 @@ pub(crate) struct Options {
         default_value = "start",
         allow_hyphen_values = true
     )]
-    #[arg(value_parser = |text: &str| OffsetSpec::parse(text, Timestamp::now()))]
+    #[arg(value_parser = OffsetSpec::parse_option)]
     #[arg(add = offset_spec::completer())]
     offset: OffsetSpec,
 
@@ -117,15 +117,14 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
         options.source, options.destination
     );
     options.check_topics_differ(&what)?;
-    let filter = parse_where(options.condition.as_deref(), None)?;
+    let filter = parse_where(&SearchFilter {
+        condition: options.condition.clone(),
+        ..SearchFilter::default()
+    })?;
     let projection = options.projection(context)?;
     let client = context.connect(&what).await?;
     let topics = Topics::look_up(client.admin(), &options, &what).await?;
-    let encoding = Encoding::new(&client.schemas(), &options.schemas).await;
-    let encoding = encoding.map_err(|error| explain(&what, &error))?;
-    if let Some(warning) = encoding.warning() {
-        context.note(&warning);
-    }
+    let encoding = fetch_encoding(&client, &options.schemas, &what, context).await?;
     let decoder = client.schemas().decoder();
     let transform = Transform::new(filter, projection, decoder, encoding, topics.is_compacted);
     let transform = transform.map_err(|why| Failure::misuse(&what, why))?;

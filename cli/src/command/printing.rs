@@ -6,10 +6,11 @@ use highwater_client::{ConsumedRecord, Header, Reason};
 use highwater_commands::context::tell;
 use highwater_commands::explain::explain;
 use highwater_commands::failure::Failure;
-use highwater_filter::Filter;
+use highwater_filter::{Filter, InvalidFilter};
 use highwater_formats::Record;
 use highwater_formats::printer::{Printer, Reader};
 use highwater_formats::schemas::Decoding;
+use highwater_proto::v1::SearchFilter;
 
 /// The most headers of one record that are printed. Each takes up to 200 bytes of memory for that.
 const MAX_PRINTED_HEADERS: usize = 1 << 20;
@@ -20,31 +21,38 @@ pub(super) const SKIP_DELETED: &str = "to read the records that are left: add --
 /// Explains a read failure, and how to continue if a bad batch or deleted records caused it.
 pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> Failure {
     let failure = explain(what, error);
-    match error.unreadable() {
-        Some(_) => failure
+    match error.reason() {
+        Reason::DataLoss if is_bad_batch(error) => failure
             .remedy(
                 "if a disk has corrupted the batch, this command repairs it: highwater cluster \
                  scrub TOPIC",
             )
             .remedy("later records can be read: add --skip-unreadable to skip such batches"),
-        None if error.reason() == Reason::OffsetOutOfRange => failure.remedy(SKIP_DELETED),
-        None => failure,
+        Reason::OffsetOutOfRange => failure.remedy(SKIP_DELETED),
+        _ => failure,
+    }
+}
+
+/// A consumer finds a bad batch itself. For a search, the leader does.
+fn is_bad_batch(error: &highwater_client::Error) -> bool {
+    match error {
+        highwater_client::Error::Partition { source, .. } => {
+            source.metadata.contains_key("record_offset")
+        }
+        _ => error.unreadable().is_some(),
     }
 }
 
 /// The filter of the options `--where` and `--key`.
-pub(super) fn parse_where(condition: Option<&str>, key: Option<&str>) -> Result<Filter, Failure> {
-    let mut filter = Filter::default();
-    if let Some(key) = key {
-        filter.require_key(key.to_owned());
-    }
-    if let Some(condition) = condition {
-        filter.require(condition).map_err(|error| {
-            Failure::misuse("cannot use --where", error)
-                .remedy("write the condition as in SQL: --where \"region = 'EU' AND total > 100\"")
-        })?;
-    }
-    Ok(filter)
+pub(super) fn parse_where(tests: &SearchFilter) -> Result<Filter, Failure> {
+    Filter::try_from(tests).map_err(|invalid| {
+        let why = match invalid {
+            InvalidFilter::Condition(error) => error.to_string(),
+            other => other.to_string(),
+        };
+        Failure::misuse("cannot use --where", why)
+            .remedy("write the condition as in SQL: --where \"region = 'EU' AND total > 100\"")
+    })
 }
 
 /// Reports a skipped batch to the user.

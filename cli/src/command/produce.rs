@@ -159,11 +159,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
     let admin = client.admin();
     let wanted = options.partition.as_slice();
     let partitions = positions::partitions(&admin, &what, &options.topic, wanted, "write").await?;
-    let encoding = Encoding::new(&client.schemas(), &options.schemas).await;
-    let encoding = encoding.map_err(|error| explain(&what, &error))?;
-    if let Some(warning) = encoding.warning() {
-        context.note(&warning);
-    }
+    let encoding = fetch_encoding(&client, &options.schemas, &what, context).await?;
     let producer = (options.producer(&client).build()).map_err(|error| explain(&what, &error))?;
     note_how_input_is_read(&options, &input, context);
     let progress = input.progress();
@@ -240,6 +236,21 @@ async fn start_reading(
     let reading = (options.input.clone()).for_json(options.schemas.schema.is_some());
     let check = move |record: &InputRecord| limits.check(record);
     input.read_ahead(reading, context.format, encoding, check)
+}
+
+/// Fetches the schemas that the options name, and passes their warning on to the user.
+pub(super) async fn fetch_encoding(
+    client: &Client,
+    options: &SchemaOptions,
+    what: &str,
+    context: &CommandContext,
+) -> Result<Encoding, Failure> {
+    let encoding = Encoding::new(&client.schemas(), options).await;
+    let encoding = encoding.map_err(|error| explain(what, &error))?;
+    if let Some(warning) = encoding.warning() {
+        context.note(&warning);
+    }
+    Ok(encoding)
 }
 
 fn note_how_input_is_read(options: &Options, input: &Input, context: &CommandContext) {

@@ -116,6 +116,9 @@ methods! {
     scrub_service {
         SCRUB(ScrubRequest) -> ScrubResponse;
     }
+    search_service {
+        SEARCH(SearchRequest) -> SearchResponse;
+    }
     #[cfg(feature = "tools")]
     slow_log_service {
         LIST_SLOW_OPERATIONS(ListSlowOperationsRequest) -> ListSlowOperationsResponse;

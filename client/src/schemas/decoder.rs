@@ -185,8 +185,7 @@ impl Decoder {
             Err(error) if error.is_retriable() => return Err(error),
             Err(_) => Vec::new(),
         };
-        let is_only =
-            !versions.is_empty() && versions.iter().all(|it| it.subject.ends_with("-value"));
+        let is_only = Part::are_all_for_values(versions.iter().map(|it| it.subject.as_str()));
         let found = (is_only, Instant::now());
         self.kept().only_for_values.insert(id, found);
         Ok(is_only)

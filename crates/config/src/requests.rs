@@ -195,6 +195,9 @@ settings! {
         /// Maximum number of disk reads that wait for a thread. Further reads are rejected, because
         /// their responses would come too late.
         pub max_queued_reads: usize = 1_024, in 1..=1 << 20;
+        /// Maximum number of threads that test records for searches. Each keeps a core busy, so a
+        /// higher value makes searches faster and leaves less CPU to producers and consumers.
+        pub search_threads: usize = 2, in 1..=512;
         /// Maximum flow-control credit that one subscription may have outstanding. Credit is the
         /// number of bytes that the subscriber has promised to accept.
         pub max_credit_bytes: u64 = 1 << 30, in 1..=1 << 40;

@@ -209,14 +209,14 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    fn has_key(&mut self, wanted: &str) -> bool {
-        self.record.key.bytes() == Some(wanted.as_bytes())
-            || matches!(self.whole(Part::Key), Value::Text(text) if text == wanted)
+    fn has_key(&mut self, wanted: &[u8]) -> bool {
+        self.record.key.bytes() == Some(wanted)
+            || matches!(self.whole(Part::Key), Value::Text(text) if text.as_bytes() == wanted)
     }
 
-    fn has_header(&self, name: &str, wanted: Option<&str>) -> bool {
+    fn has_header(&self, name: &str, wanted: Option<&[u8]>) -> bool {
         self.record.headers.exact().any(|(key, value)| {
-            let is_wanted = |wanted: &str| value.as_deref() == Some(wanted.as_bytes());
+            let is_wanted = |wanted: &[u8]| value.as_deref() == Some(wanted);
             key == name.as_bytes() && wanted.is_none_or(is_wanted)
         })
     }

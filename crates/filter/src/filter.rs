@@ -1,11 +1,14 @@
 //! Decides which records are wanted.
 
 use std::cell::RefCell;
+use std::fmt;
 
+use highwater_proto::v1;
 use memchr::memmem::Finder;
 
 use crate::evaluation::Evaluation;
 use crate::fields::{Fields, MAX_STEPS};
+use crate::hints::Hints;
 use crate::notes::{Notes, Unreadable};
 use crate::parser::{self, SyntaxError};
 use crate::record::{Part, Record};
@@ -17,14 +20,67 @@ use crate::tree::Condition;
 pub struct Filter {
     conditions: Vec<Condition>,
     fields: Fields,
+    /// Whether to note keys and values that seem to have a schema id and are searched as bytes.
     suggests_decoding: bool,
     notes: RefCell<Notes>,
 }
 
-impl Filter {
-    /// The most steps of a path into JSON.
-    pub const MAX_STEPS: usize = MAX_STEPS;
+/// Why the filter of a request is refused.
+#[derive(Debug)]
+pub enum InvalidFilter {
+    /// Its condition is malformed or too large.
+    Condition(SyntaxError),
+    /// The path of its field test is empty or too long.
+    FieldPath,
+}
 
+impl fmt::Display for InvalidFilter {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Condition(error) => write!(formatter, "the condition is invalid {error}"),
+            Self::FieldPath => write!(
+                formatter,
+                "the path of `field` must have 1 to {MAX_STEPS} steps, such as customer.id"
+            ),
+        }
+    }
+}
+
+impl std::error::Error for InvalidFilter {}
+
+impl TryFrom<&v1::SearchFilter> for Filter {
+    type Error = InvalidFilter;
+
+    fn try_from(tests: &v1::SearchFilter) -> Result<Self, InvalidFilter> {
+        let mut filter = Self {
+            suggests_decoding: tests.decode == Some(false),
+            ..Self::default()
+        };
+        if let Some(key) = &tests.key {
+            filter.require_key(key.to_vec());
+        }
+        if let Some(header) = &tests.header {
+            let value = header.value.as_deref().map(<[u8]>::to_vec);
+            filter.require_header(header.key.clone(), value);
+        }
+        if let Some(text) = &tests.contains {
+            filter.require_text(text);
+        }
+        if let Some(v1::FieldTest { path, value }) = &tests.field {
+            if path.is_empty() || path.split('.').count() > MAX_STEPS {
+                return Err(InvalidFilter::FieldPath);
+            }
+            filter.require_field(path, value.clone());
+        }
+        if let Some(condition) = &tests.condition {
+            let required = filter.require(condition);
+            required.map_err(InvalidFilter::Condition)?;
+        }
+        Ok(filter)
+    }
+}
+
+impl Filter {
     /// Adds a condition in the syntax of SQL's WHERE.
     ///
     /// # Errors
@@ -35,19 +91,19 @@ impl Filter {
         Ok(())
     }
 
-    /// Requires that the key is this text, as it is stored or as it is decoded.
-    pub fn require_key(&mut self, key: String) {
+    /// Requires that the key has these bytes. A decoded key must have them as its text or JSON.
+    pub(crate) fn require_key(&mut self, key: Vec<u8>) {
         self.fields.mark_as_read(Part::Key);
         self.conditions.push(Condition::HasKey(key));
     }
 
     /// Requires a header with this name and, if one is given, this value.
-    pub fn require_header(&mut self, name: String, value: Option<String>) {
+    pub(crate) fn require_header(&mut self, name: String, value: Option<Vec<u8>>) {
         self.conditions.push(Condition::HasHeader(name, value));
     }
 
     /// Requires that the key, the value or a header contains this text.
-    pub fn require_text(&mut self, text: &str) {
+    pub(crate) fn require_text(&mut self, text: &str) {
         self.fields.mark_as_read(Part::Key);
         self.fields.mark_as_read(Part::Value);
         let finder = Finder::new(text).into_owned();
@@ -56,16 +112,15 @@ impl Filter {
 
     /// Requires that a field of the value is this text, or the number, `true`, `false` or `null`
     /// that the text spells. The steps of `path` are separated by dots.
-    pub fn require_field(&mut self, path: &str, wanted: String) {
+    pub(crate) fn require_field(&mut self, path: &str, wanted: String) {
         let steps: Vec<String> = path.split('.').map(str::to_owned).collect();
         let id = self.fields.add(Part::Value, &steps, path);
         self.conditions.push(Condition::HasField(id, wanted));
     }
 
-    /// Adds a note if a key or value that seems to have a schema id is searched as bytes. For a
-    /// request that has not asked for decoding.
-    pub fn suggest_decoding(&mut self) {
-        self.suggests_decoding = true;
+    /// What an index needs to rule records out.
+    pub fn hints(&self) -> Hints {
+        Hints::of_all(&self.conditions)
     }
 
     /// Whether every record passes.
@@ -120,6 +175,11 @@ impl Filter {
 
     /// The same with the numbers of records, for a reader that has finished.
     pub fn take_last_notes(&self) -> Vec<String> {
+        self.take_counted_notes().to_sentences()
+    }
+
+    /// The last notes in a form that can be combined with those about other records.
+    pub fn take_counted_notes(&self) -> v1::SearchNotes {
         self.notes.borrow_mut().take_last(&self.fields)
     }
 }

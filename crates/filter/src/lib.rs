@@ -11,6 +11,7 @@
 mod evaluation;
 mod fields;
 mod filter;
+mod hints;
 mod notes;
 mod parser;
 mod projection;
@@ -20,7 +21,8 @@ mod tests;
 mod tree;
 mod value;
 
-pub use filter::Filter;
+pub use filter::{Filter, InvalidFilter};
+pub use hints::{Hints, key_hash};
 pub use notes::Unreadable;
 pub use parser::SyntaxError;
 pub use projection::{Projected, Projection};

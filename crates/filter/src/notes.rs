@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use highwater_proto::v1::{SearchNote, SearchNotes};
+
 use crate::fields::{Fields, Found};
 use crate::record::Part;
 use crate::value::Kind;
@@ -140,9 +142,9 @@ impl Notes {
 
     /// The notes that have not been reported, for a reader that goes on. They have no counts.
     pub(crate) fn take_new(&mut self, fields: &Fields) -> Vec<String> {
-        let mut notes = Vec::new();
+        let mut notes = SearchNotes::default();
         for counted in &self.doubts[self.reported..] {
-            notes.push(counted.doubt.describe(&counted.source));
+            notes.add(counted.doubt.describe(&counted.source), 0);
         }
         self.reported = self.doubts.len();
         for part in [Part::Key, Part::Value] {
@@ -151,18 +153,14 @@ impl Notes {
                 self.report_missing(fields, part, &mut notes);
             }
         }
-        notes
+        notes.to_sentences()
     }
 
     /// The notes that have not been reported, for a reader that has finished.
-    pub(crate) fn take_last(&mut self, fields: &Fields) -> Vec<String> {
-        let mut notes = Vec::new();
+    pub(crate) fn take_last(&mut self, fields: &Fields) -> SearchNotes {
+        let mut notes = SearchNotes::default();
         for counted in &self.doubts[self.reported..] {
-            let note = counted.doubt.describe(&counted.source);
-            notes.push(match counted.records {
-                1 => format!("{note} (1 record)"),
-                records => format!("{note} ({records} records)"),
-            });
+            notes.add(counted.doubt.describe(&counted.source), counted.records);
         }
         self.reported = self.doubts.len();
         for part in [Part::Key, Part::Value] {
@@ -174,18 +172,26 @@ impl Notes {
     }
 
     /// A field that no record has is probably misspelled.
-    fn report_missing(&mut self, fields: &Fields, part: Part, notes: &mut Vec<String>) {
+    fn report_missing(&mut self, fields: &Fields, part: Part, notes: &mut SearchNotes) {
         self.has_reported_missing[part as usize] = true;
         for (id, of_part, source) in fields.named() {
-            if of_part != part || self.is_settled[id] {
+            if of_part != part {
+                continue;
+            }
+            if self.is_settled[id] {
+                notes.found_fields.push(source.to_owned());
                 continue;
             }
             self.is_settled[id] = true;
-            let mut note = format!("no scanned record has the field `{source:.80}`");
+            let mut text = format!("no scanned record has the field `{source:.80}`");
             if source.starts_with('"') {
-                note.push_str("; if you mean text, write it in single quotes");
+                text.push_str("; if you mean text, write it in single quotes");
             }
-            notes.push(note);
+            notes.notes.push(SearchNote {
+                text,
+                records: 0,
+                missing_field: Some(source.to_owned()),
+            });
         }
     }
 }

@@ -135,7 +135,8 @@ impl Projection {
 
     /// As [`Filter::take_last_notes`](crate::Filter::take_last_notes).
     pub fn take_last_notes(&self) -> Vec<String> {
-        self.notes.borrow_mut().take_last(&self.fields)
+        let notes = self.notes.borrow_mut().take_last(&self.fields);
+        notes.to_sentences()
     }
 }
 

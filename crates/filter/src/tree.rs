@@ -21,10 +21,10 @@ pub(crate) enum Condition {
         test: Test,
         source: String,
     },
-    /// The key is this text.
-    HasKey(String),
+    /// The key has these bytes.
+    HasKey(Vec<u8>),
     /// A header has this name and, if one is given, this value.
-    HasHeader(String, Option<String>),
+    HasHeader(String, Option<Vec<u8>>),
     /// The key, the value or a header contains this text.
     Contains(Box<Finder<'static>>),
     /// The field is this text, or the number or JSON word that the text spells.
@@ -62,6 +62,17 @@ impl Comparison {
             Self::LessOrEqual => ordering.is_le(),
             Self::Greater => ordering.is_gt(),
             Self::GreaterOrEqual => ordering.is_ge(),
+        }
+    }
+
+    /// The comparison that means the same with its operands swapped.
+    pub(crate) fn reversed(self) -> Self {
+        match self {
+            Self::Equal | Self::NotEqual => self,
+            Self::Less => Self::Greater,
+            Self::LessOrEqual => Self::GreaterOrEqual,
+            Self::Greater => Self::Less,
+            Self::GreaterOrEqual => Self::LessOrEqual,
         }
     }
 

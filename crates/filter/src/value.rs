@@ -150,7 +150,7 @@ fn compare_texts(left: &str, right: &str, is_about_order: bool) -> Ordering {
 }
 
 /// Whether the text has the hyphens of `2026-01-01`.
-fn begins_with_date(text: &str) -> bool {
+pub(crate) fn begins_with_date(text: &str) -> bool {
     matches!(text.as_bytes(), [_, _, _, _, b'-', _, _, b'-', _, _, ..])
 }
 

@@ -37,9 +37,32 @@ impl RecordFilter {
         if filter.is_empty() {
             return None;
         }
-        let decoding =
-            Decoding::new(decoder).only(filter.reads(Part::Key), filter.reads(Part::Value));
-        Some(Self { filter, decoding })
+        Some(Self::also_decoding(filter, decoder, |_| false))
+    }
+
+    /// For a caller that reads further parts of the [decoded](Self::decode) records.
+    pub fn also_decoding(filter: Filter, decoder: Decoder, is_read: impl Fn(Part) -> bool) -> Self {
+        let decodes = |part: Part| filter.reads(part) || is_read(part);
+        let decoding = Decoding::new(decoder).only(decodes(Part::Key), decodes(Part::Value));
+        Self { filter, decoding }
+    }
+
+    /// The filter, for records that are [decoded](Self::decode) already.
+    pub fn filter(&self) -> &Filter {
+        &self.filter
+    }
+
+    /// A copy of the record in which the parts that are read are JSON.
+    ///
+    /// # Errors
+    /// The registry does not answer.
+    pub async fn decode(
+        &self,
+        stored: &ConsumedRecord,
+    ) -> Result<(ConsumedRecord, Decoded), Error> {
+        let mut record = stored.clone();
+        let decoded = self.decoding.apply(&mut record).await?;
+        Ok((record, decoded))
     }
 
     /// Whether the record is wanted.
@@ -47,8 +70,7 @@ impl RecordFilter {
     /// # Errors
     /// The registry does not answer.
     pub async fn passes(&self, record: &ConsumedRecord) -> Result<bool, Error> {
-        let mut record = record.clone();
-        let decoded = self.decoding.apply(&mut record).await?;
+        let (record, decoded) = self.decode(record).await?;
         Ok(self.filter.passes(&filter_input(&record, &decoded)))
     }
 

@@ -25,6 +25,7 @@ mod remote;
 mod routes;
 mod schemas;
 mod scrub;
+mod search;
 mod server;
 mod slow_log;
 mod subscribe;

@@ -28,6 +28,7 @@ use crate::recovery::Recovery;
 use crate::remote::Remote;
 use crate::schemas::Schemas;
 use crate::scrub::Scrub;
+use crate::search::Search;
 use crate::slow_log::SlowLog;
 use crate::transactions::Transactions;
 use crate::upkeep::Upkeep;
@@ -153,6 +154,7 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Methods {
             FINISH_SCHEMA_IMPORT: finish_schema_import,
         }
         scrub_service for Scrub(operations.scrubbing.clone()) => { SCRUB: scrub }
+        search_service for Search(Arc::clone(&operations.searcher)) => { SEARCH: search }
         slow_log_service for SlowLog(cluster()) => { LIST_SLOW_OPERATIONS: list_slow_operations }
         transactions_service for Transactions(operations.transactions.clone()) => {
             END_TRANSACTION: end_transaction,

@@ -125,6 +125,15 @@ impl Node {
         })
     }
 
+    /// Runs background work that uses the data directory. [`Node::stop`] cancels its token, and
+    /// waits for it to end.
+    pub fn spawn_until<W>(&self, work: impl FnOnce(CancellationToken) -> W)
+    where
+        W: Future<Output = ()> + Send + 'static,
+    {
+        self.tasks.spawn_until(work);
+    }
+
     /// Waits until the cluster has removed this broker.
     pub async fn removed(&self) {
         self.removed.cancelled().await;

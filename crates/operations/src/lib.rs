@@ -43,6 +43,7 @@ mod recovery;
 mod schemas;
 mod screening;
 mod scrub;
+mod search;
 #[cfg(target_os = "linux")]
 mod sendfile;
 mod stored_batches;
@@ -98,6 +99,7 @@ pub use recovery::{Fate, InterruptedTransaction, LeaderlessPartition, Recovery, 
 pub use schemas::{Registration, SchemaDetails, SchemaStore, Schemas, SettingsChange};
 pub use screening::{Lanes, Screening, Sending};
 pub use scrub::Scrubbing;
+pub use search::{Indexer, Searcher};
 pub use topics::{ConfigEdit, ConfigEdits, NewTopic, Topics};
 pub use transactions::{
     LastBatches, NewProducer, OffsetsToCommit, OwnerName, TransactionName, Transactions,

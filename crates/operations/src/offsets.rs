@@ -158,7 +158,7 @@ impl Reader {
     }
 
     /// The term in which this broker leads the partition. Waits briefly if it is about to lead.
-    async fn leader_epoch(
+    pub(super) async fn leader_epoch(
         &self,
         partition: &HostedPartition,
         known_epoch: Option<u64>,

@@ -10,7 +10,7 @@ use highwater_net::metrics::Metrics;
 
 use crate::{
     AccessControl, Appender, Backups, Cluster, Groups, Placement, Queues, Reader, Recovery,
-    Schemas, Scrubbing, Topics, Transactions,
+    Schemas, Scrubbing, Searcher, Topics, Transactions,
 };
 
 /// What the handlers of requests work with.
@@ -24,6 +24,7 @@ pub struct Operations {
     pub access: AccessControl,
     pub appender: Arc<Appender>,
     pub reader: Arc<Reader>,
+    pub searcher: Arc<Searcher>,
     pub groups: Groups,
     pub queues: Arc<Queues>,
     pub transactions: Transactions,

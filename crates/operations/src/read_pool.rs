@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use highwater_config::FetchConfig;
 use highwater_proto::task::spawn_blocking;
 use highwater_proto::{ApiError, Reason};
 use tokio::sync::Semaphore;
@@ -16,12 +15,10 @@ pub(crate) struct ReadPool {
 }
 
 impl ReadPool {
-    pub(crate) fn new(config: &FetchConfig) -> Self {
+    pub(crate) fn new(threads: usize, max_queued: usize) -> Self {
         Self {
-            running: Arc::new(Semaphore::new(config.read_threads)),
-            admitted: Arc::new(Semaphore::new(
-                config.read_threads + config.max_queued_reads,
-            )),
+            running: Arc::new(Semaphore::new(threads)),
+            admitted: Arc::new(Semaphore::new(threads + max_queued)),
         }
     }
 
@@ -59,17 +56,9 @@ impl ReadPool {
 mod tests {
     use super::*;
 
-    fn pool(threads: usize, queued: usize) -> ReadPool {
-        ReadPool::new(&FetchConfig {
-            read_threads: threads,
-            max_queued_reads: queued,
-            ..FetchConfig::default()
-        })
-    }
-
     #[tokio::test]
     async fn reads_beyond_the_queue_are_refused() {
-        let pool = pool(1, 1);
+        let pool = ReadPool::new(1, 1);
         let (release, held) = std::sync::mpsc::channel::<()>();
         let mut running = std::pin::pin!(pool.run(move || held.recv()));
         assert!(futures::poll!(&mut running).is_pending());
@@ -84,7 +73,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_read_that_panics_is_an_error() {
-        let error = pool(1, 1).run(|| panic!("no")).await.unwrap_err();
+        let error = ReadPool::new(1, 1).run(|| panic!("no")).await.unwrap_err();
         assert_eq!(error.reason, Reason::UnknownServerError);
     }
 }

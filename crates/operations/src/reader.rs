@@ -157,7 +157,7 @@ impl Reader {
         stop: CancellationToken,
     ) -> Self {
         Self {
-            reads: ReadPool::new(&config.fetch),
+            reads: ReadPool::new(config.fetch.read_threads, config.fetch.max_queued_reads),
             config,
             budget,
             partitions,

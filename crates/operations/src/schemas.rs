@@ -1,6 +1,7 @@
 //! The schema registry's operations.
 
 mod rights;
+mod source;
 mod store;
 mod validation;
 
@@ -14,6 +15,7 @@ use highwater_proto::boxed;
 use highwater_registry::{Decider, Decision, Error, Missing, Registry};
 pub use highwater_registry::{Registration, SettingsChange};
 use highwater_schema::{Definition, Mode, Registered, SchemaId, Settings, Version};
+pub(crate) use source::SchemaView;
 pub use store::SchemaStore;
 use tokio::time::Instant;
 pub(crate) use validation::{Refusal, Validator};

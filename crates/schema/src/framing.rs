@@ -46,6 +46,13 @@ impl Part {
         let topic = subject.strip_suffix("-key");
         topic.or(subject.strip_suffix("-value"))
     }
+
+    /// Whether a schema that is in these subjects is only for values. A key that begins like the id
+    /// of such a schema is not decoded, because a number of 8 bytes may begin so by chance.
+    pub fn are_all_for_values<'a>(subjects: impl Iterator<Item = &'a str>) -> bool {
+        let mut subjects = subjects.peekable();
+        subjects.peek().is_some() && subjects.all(|subject| subject.ends_with("-value"))
+    }
 }
 
 impl fmt::Display for Part {

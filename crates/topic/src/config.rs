@@ -73,6 +73,8 @@ pub struct TopicConfig {
     /// Whether retention by time stops at the first record that a queue has not finished. `None`:
     /// it does, except for a queue that has had no worker for `retention.ms`.
     pub waits_for_queues: Option<bool>,
+    /// Whether each replica keeps an index of keys and timestamps for searches.
+    pub has_search_index: bool,
 }
 
 /// What the broker checks of a key or a value that is not null. Each includes those before it.
@@ -176,6 +178,7 @@ impl Default for TopicConfig {
             tiering: Tiering::default(),
             takes_dead_letters: false,
             waits_for_queues: None,
+            has_search_index: false,
         }
     }
 }

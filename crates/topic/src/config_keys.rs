@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use highwater_proto::SortIndirect as _;
 
-use self::table::{COMPACTION, KAFKA_ONLY, UNSUPPORTED};
+use self::table::{COMPACTION, KAFKA_ONLY, SEARCH_INDEX, UNSUPPORTED};
 pub use self::table::{KEYS, OWNER, QUEUES, SUBJECT_STRATEGIES, VALIDATION};
 pub use self::tiering::REMOTE_STORAGE_ENABLE;
 use self::tiering::TIERING;
@@ -190,6 +190,7 @@ pub fn own() -> impl Iterator<Item = &'static Key> {
         .chain(&VALIDATION)
         .chain(&SUBJECT_STRATEGIES)
         .chain(&QUEUES)
+        .chain([&SEARCH_INDEX])
 }
 
 /// The topic config of this name.
@@ -391,6 +392,7 @@ mod tests {
                 ),
                 ("errors.deadletterqueue.group.enable", "true"),
                 ("retention.wait.for.queues", "true"),
+                ("search.index", "true"),
             ]
             .map(|(name, value)| (name.to_owned(), value.to_owned())),
         )
@@ -432,6 +434,7 @@ mod tests {
             tiering: crate::Tiering::default(),
             takes_dead_letters: true,
             waits_for_queues: Some(true),
+            has_search_index: true,
         };
         assert!(!expected.caches_writes());
         assert_eq!(parse(&overrides), Ok(expected));

@@ -20,13 +20,15 @@ use crate::directory::{Directory, Registry};
 use crate::fs::{self, Fs};
 use crate::store::RecoveredLog;
 
-/// Top-level directories that hold no logs. A broker may keep its object storage in the last.
-pub(crate) const OWN_DIRECTORIES: [&str; 6] = [
+/// Top-level directories that hold no logs. A broker keeps the key index in `index`, and may keep
+/// its object storage in `bucket`.
+pub(crate) const OWN_DIRECTORIES: [&str; 7] = [
     "journal",
     "checkpoint",
     "pool",
     "recycled",
     quarantine::DIRECTORY,
+    "index",
     "bucket",
 ];
 const SEGMENT_SUFFIX: &str = ".segment";

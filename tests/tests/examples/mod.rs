@@ -8,6 +8,8 @@ mod language;
 mod login;
 mod scene;
 
+use std::cmp::Reverse;
+
 use language::{GO, Language, PYTHON, Program};
 use scene::Scene;
 
@@ -70,6 +72,23 @@ fn the_python_example_goes_round() {
     if let Some(programs) = programs([PYTHON, PYTHON]) {
         goes_round(programs);
     }
+}
+
+#[test]
+fn the_python_example_searches_in_both_directions() {
+    let Some(python) = PYTHON.program() else {
+        return;
+    };
+    let scene = Scene::new(TOPIC);
+    scene.produce(python, TOPIC, &scene::lines(0..500));
+    let mut expected = scene.consume(python, TOPIC);
+    expected.retain(|line| line.offset >= 10);
+    assert!(expected.len() > 400);
+    let forward = [TOPIC, "_offset >= 10"];
+    assert_eq!(scene.read(python, "search", &forward), expected);
+    expected.sort_by_key(|line| (line.partition, Reverse(line.offset)));
+    let backward = [TOPIC, "_offset >= 10", "--backward"];
+    assert_eq!(scene.read(python, "search", &backward), expected);
 }
 
 #[test]

@@ -75,11 +75,16 @@ impl Scene {
 
     /// What the example says that the topic holds, by partition and offset.
     pub(crate) fn consume(&self, program: &Program, topic: &str) -> Vec<Line> {
-        let mut command = program.command("consume", &self.brokers(), &[topic]);
-        let text = succeeded(&command.output().unwrap());
-        let mut lines: Vec<_> = text.lines().map(Line::parse).collect();
+        let mut lines = self.read(program, "consume", &[topic]);
         lines.sort();
         lines
+    }
+
+    /// The records that the example prints, in its order.
+    pub(crate) fn read(&self, program: &Program, verb: &str, arguments: &[&str]) -> Vec<Line> {
+        let mut command = program.command(verb, &self.brokers(), arguments);
+        let text = succeeded(&command.output().unwrap());
+        text.lines().map(Line::parse).collect()
     }
 
     /// The same as the client crate reads it.
@@ -162,8 +167,8 @@ impl Scene {
 /// What examples print of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Line {
-    partition: u32,
-    offset: u64,
+    pub(crate) partition: u32,
+    pub(crate) offset: u64,
     key: String,
     value: String,
 }

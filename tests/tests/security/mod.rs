@@ -10,6 +10,7 @@ mod named_producers;
 mod panics;
 mod passwords;
 mod rights;
+mod searches;
 mod stage;
 mod tls;
 mod tokens;

@@ -70,9 +70,11 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-access",
             "highwater-auth",
             "highwater-backup",
+            "highwater-filter",
             "highwater-kafka",
             "highwater-registry",
             "highwater-schema",
+            "highwater-search",
             "highwater-topic",
             "highwater-partition",
             "highwater-controller",
@@ -122,6 +124,15 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
         &["highwater-client", "highwater-filter", "highwater-terminal"],
     ),
     ("highwater-filter", &["highwater-proto"]),
+    (
+        "highwater-search",
+        &[
+            "highwater-filter",
+            "highwater-proto",
+            "highwater-schema",
+            "highwater-storage",
+        ],
+    ),
     ("highwater-streams-plan", &["highwater-proto"]),
     // The broker, the commands and the kit are for its tests only.
     (
@@ -279,7 +290,6 @@ fn crates_depend_only_downward() {
         "highwater-client",
         "highwater-commands",
         "highwater-diagnosis",
-        "highwater-filter",
         "highwater-formats",
     ]);
     allowed

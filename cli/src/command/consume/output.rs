@@ -76,19 +76,18 @@ impl Selection {
             .table
             .as_mut()
             .is_some_and(|table| !table.shows(record));
-        let mut is_wanted = !is_hidden && self.limits.wants(record.partition, record.offset);
-        if is_wanted {
-            progress.advance(1);
+        let is_in_limits = self.limits.admit(record.partition, record.offset);
+        if is_hidden || !is_in_limits {
+            return Ok(false);
         }
-        if is_wanted && let Some(filter) = &self.filter {
-            is_wanted = filter.passes(record).await.map_err(Error::Read)?;
+        progress.advance(1);
+        if let Some(filter) = &self.filter
+            && !filter.passes(record).await.map_err(Error::Read)?
+        {
+            return Ok(false);
         }
-        if is_wanted {
-            self.limits.take(record.partition, record.offset);
-        } else {
-            self.limits.reach(record.partition, record.offset + 1);
-        }
-        Ok(is_wanted)
+        self.limits.count_one();
+        Ok(true)
     }
 
     /// A reading with an end keeps its notes until then, so that they can count the records.
@@ -184,12 +183,7 @@ impl<'a> Output<'a> {
 
     async fn finish(&mut self, selection: &mut Selection) -> Result<(), Error> {
         if let Some(last_value) = selection.last_value.take() {
-            match last_value.into_record() {
-                Ok(record) => {
-                    self.print(record).await?;
-                }
-                Err(note) => self.progress.aside(|| tell(&format!("{note}\n"))),
-            }
+            self.print_last(last_value).await?;
         }
         match selection.table.as_ref().map_or(0, KeyTable::rows_left) {
             rows @ 1.. if selection.limits.is_at_end() => Err(Error::RowsRemoved(rows)),
@@ -197,7 +191,17 @@ impl<'a> Output<'a> {
         }
     }
 
-    async fn print(&mut self, mut record: ConsumedRecord) -> Result<Reader, Error> {
+    pub(super) async fn print_last(&mut self, last_value: LastValue) -> Result<(), Error> {
+        match last_value.into_record() {
+            Ok(record) => {
+                self.print(record).await?;
+            }
+            Err(note) => self.progress.aside(|| tell(&format!("{note}\n"))),
+        }
+        Ok(())
+    }
+
+    pub(super) async fn print(&mut self, mut record: ConsumedRecord) -> Result<Reader, Error> {
         if let Some(decoding) = &self.decoding {
             decode(decoding, &mut record).await.map_err(Error::Read)?;
         }

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use highwater_client::schemas::{self, Decoder};
 use highwater_client::{ConsumedRecord, Error, Header};
 use highwater_filter::{Content, Filter, Part, Projection};
-use highwater_formats::filtering::filter_input;
-use highwater_formats::schemas::{Decoding, Encoding};
+use highwater_formats::filtering::{RecordFilter, filter_input};
+use highwater_formats::schemas::Encoding;
 use highwater_formats::{Format, InputRecord};
 
 /// What becomes of a record.
@@ -22,9 +22,8 @@ pub(super) enum Outcome {
 
 /// The filter and the select list of a copy.
 pub(super) struct Transform {
-    filter: Filter,
+    filter: RecordFilter,
     projection: Option<Projection>,
-    decoding: Decoding,
     encoding: Encoding,
     is_compacted: bool,
 }
@@ -45,12 +44,10 @@ impl Transform {
                  tombstone or a changed value could not replace the earlier record",
             );
         }
-        let reads = |part: Part| filter.reads(part) || list.is_some_and(|list| list.reads(part));
-        let decoding = Decoding::new(decoder).only(reads(Part::Key), reads(Part::Value));
+        let is_selected = |part: Part| list.is_some_and(|list| list.reads(part));
         Ok(Self {
-            filter,
+            filter: RecordFilter::also_decoding(filter, decoder, is_selected),
             projection,
-            decoding,
             encoding,
             is_compacted,
         })
@@ -58,14 +55,13 @@ impl Transform {
 
     /// Fails only if the registry does not answer.
     pub(super) async fn apply(&self, stored: &ConsumedRecord) -> Result<Outcome, Error> {
-        let mut readable = stored.clone();
-        let decoded = self.decoding.apply(&mut readable).await?;
+        let (readable, decoded) = self.filter.decode(stored).await?;
         let mut input = filter_input(&readable, &decoded);
         let has_row = self.is_compacted && stored.key.is_some();
         let is_deletion = has_row && stored.value.is_none();
         let mut passes = true;
         if !is_deletion {
-            passes = match self.filter.passes_strictly(&input) {
+            passes = match self.filter.filter().passes_strictly(&input) {
                 Ok(passes) => passes,
                 Err(unreadable) => return Ok(Outcome::Bad(unreadable.to_string())),
             };
@@ -125,16 +121,14 @@ impl Transform {
 
     /// What could not be decoded or judged since the last call.
     pub(super) fn take_new_notes(&self) -> Vec<String> {
-        let mut notes = self.decoding.take_notes();
-        notes.extend(self.filter.take_new_notes());
+        let mut notes = self.filter.take_new_notes();
         notes.extend(self.projection.iter().flat_map(Projection::take_new_notes));
         notes
     }
 
     /// The same with the numbers of records, at the end of the copy.
     pub(super) fn take_last_notes(&self) -> Vec<String> {
-        let mut notes = self.decoding.take_notes();
-        notes.extend(self.filter.take_last_notes());
+        let mut notes = self.filter.take_last_notes();
         notes.extend(self.projection.iter().flat_map(Projection::take_last_notes));
         notes
     }

@@ -201,6 +201,7 @@ pub const METHODS: &[(&str, Access)] = &[
     ),
     ("/highwater.v1.SchemaService/RegisterSchema", Topic(Write)),
     ("/highwater.v1.ScrubService/Scrub", Cluster(Alter)),
+    ("/highwater.v1.SearchService/Search", Topic(Read)),
     (
         "/highwater.v1.SlowLogService/ListSlowOperations",
         Cluster(Describe),

@@ -32,7 +32,7 @@ pub(super) fn delay(caller: &Caller, path: &str) -> Result<Duration, ApiError> {
             return Ok(connecting);
         }
         _ if carries_records(method) => caller.reserve(QuotaKind::Produce, 0)?,
-        "Fetch" | "Take" => caller.reserve(QuotaKind::Consume, 0)?,
+        "Fetch" | "Search" | "Take" => caller.reserve(QuotaKind::Consume, 0)?,
         _ => Duration::ZERO,
     };
     Ok(caller

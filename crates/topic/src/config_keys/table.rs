@@ -116,6 +116,19 @@ pub static QUEUES: [Key; 1] = [Key {
     },
 }];
 
+/// The config of the key index, which Kafka does not have.
+pub(super) static SEARCH_INDEX: Key = Key {
+    name: "search.index",
+    broker_name: None,
+    documentation: "Whether each replica keeps an index of keys and timestamps. A search for a key \
+                    or a range of `_timestamp` then reads only the parts of the log that can match.",
+    kind: Kind::Flag,
+    effect: Effect::Honoured {
+        get: |config| Value::Flag(config.has_search_index),
+        set: |config, value| config.has_search_index = *value == Value::Flag(true),
+    },
+};
+
 /// The names of [`Validation`], in its order.
 const VALIDATIONS: [&str; 3] = ["none", "id", "full"];
 

@@ -7,6 +7,7 @@ use highwater_client::ConsumedRecord;
 use highwater_formats::schemas::{Decoded, Decoding};
 use tokio::time::{Instant, timeout};
 
+use super::filter;
 use crate::api::Call;
 use crate::error::Error;
 
@@ -23,7 +24,7 @@ const FILTERS: [&str; 4] = ["key", "contains", "field", "where"];
 pub(super) struct Decoder {
     decoding: Option<Decoding>,
     is_filtered: bool,
-    /// `field` can match an encoded value only after decoding, so it does that without `decode`.
+    /// Whether any decoding is only for the sake of `field`.
     is_implied: bool,
     failure: RefCell<Option<(Instant, String)>>,
 }
@@ -31,10 +32,8 @@ pub(super) struct Decoder {
 impl Decoder {
     pub(super) fn of(call: &Call<'_>) -> Result<Self, Error> {
         let decoding = || Decoding::new(call.user.client.schemas().decoder());
-        let is_unstated = !call.parameters.has("decode");
-        let is_for_where = is_unstated && call.parameters.has("where");
-        let is_implied = is_unstated && !is_for_where && call.parameters.has("field");
-        let decodes = is_for_where || is_implied || call.parameters.flag("decode")?;
+        let decodes = filter::decodes(&call.parameters)?;
+        let is_implied = !call.parameters.has("decode") && !call.parameters.has("where");
         Ok(Self {
             decoding: decodes.then(decoding),
             is_implied,

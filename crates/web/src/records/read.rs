@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use highwater_client::ConsumedRecord;
 use highwater_commands::offset_spec::OffsetSpec;
-use highwater_formats::filtering::filter_input;
 use serde_json::json;
 
 use super::cursor::Cursor;
@@ -20,7 +19,7 @@ const MAX_LIMIT: usize = 1000;
 
 pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     let parameters = &call.parameters;
-    let filter = filter::from_parameters(parameters)?;
+    let (tests, filter) = filter::from_parameters(parameters)?;
     let is_backward = parameters.flag("backward")?;
     let limit = parameters.count("limit")?.unwrap_or(DEFAULT_LIMIT);
     if !(1..=MAX_LIMIT).contains(&limit) {
@@ -36,17 +35,16 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     let selection = &Selection::of(call, MAX_PARTITIONS).await?;
     let mut cursor = Cursor::of(parameters.text("cursor")?.as_deref(), selection.id)?;
     let keep = &|record: &ConsumedRecord, decoded| {
-        let mut line = filter
-            .passes(&filter_input(record, &decoded))
-            .then(Vec::new)?;
+        let mut line = Vec::new();
         super::write(record, decoded, &mut line);
-        Some(line)
+        line
     };
     let scan = Scan {
         selection,
         from,
         until: place(call, "until")?,
         is_backward,
+        filter: tests,
         limit,
         keep,
     };
@@ -69,7 +67,6 @@ pub(crate) async fn read(call: &Call<'_>) -> Result<Document, Error> {
     if page.scanned_records == 0 {
         selection.check_may_read(call).await?;
     }
-    page.notes.extend(filter.take_last_notes());
     // A note may be about a record of a later page, which must then report it too.
     if may_read_ahead && page.notes.is_empty() && page.offsets_left > 0 {
         let leftovers = std::mem::take(&mut page.leftovers);

@@ -1,9 +1,9 @@
 //! Reads partitions side by side, forward or backward, and merges what it finds by timestamp.
 //!
-//! Each partition is a lane, which is read a window of offsets at a time. A record is taken when
-//! no other lane can have an earlier one. When time or bytes run out, or the turn is recalled, what
-//! has been found is taken as it is. The cursor is behind exactly what was taken or passed over, so
-//! nothing is missed.
+//! Each partition is a lane, which its leader searches one call at a time. A record is taken when
+//! no other lane can have an earlier one. When time or memory run out, or the turn is recalled,
+//! what has been found is taken as it is. The cursor is behind exactly what was taken or passed
+//! over, so nothing is missed.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -11,11 +11,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use highwater_client::{Client, ConsumedRecord, Reason, StartOffset};
+use highwater_client::{Client, ConsumedRecord, Reason, Search};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_commands::positions::{self, Position, TopicBounds};
 use highwater_formats::schemas::Decoded;
 use highwater_proto::SortIndirect as _;
+use highwater_proto::v1::{SearchFilter, SearchNotes};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::cursor::Cursor;
@@ -31,22 +32,19 @@ pub(super) const MAX_PARTITIONS: usize = 1024;
 const TIME: Duration = Duration::from_secs(5);
 /// How long a scan waits for its turn, and for the offsets of a partition.
 const PATIENCE: Duration = Duration::from_secs(2);
-const MAX_SCANNED_BYTES: u64 = 64 << 20;
 /// Of what is taken, and of what one lane keeps. One record may exceed it.
 const MAX_TAKEN_BYTES: usize = 4 << 20;
-/// No window is begun or read on while the others keep so much.
+/// No lane takes a further record while the others keep so much.
 const MAX_KEPT_BYTES: usize = 16 << 20;
-/// No window is read on while the consumers of the others hold so much.
-const MAX_OPEN_BYTES: u64 = 32 << 20;
-/// Offsets of a lane's first window. Nothing is known yet of the size of its records. Backward a
-/// window counts only when it is whole, so there the first has one offset.
-const FIRST_WINDOW: u64 = 16;
-const WINDOW_BYTES: u64 = 2 << 20;
-/// A window that turns out larger is begun again with fewer offsets.
-const MAX_BACKWARD_WINDOW_BYTES: u64 = 4 * WINDOW_BYTES;
-/// What a record counts as beside its key and value.
-const RECORD_BYTES: u64 = 32;
-const WINDOWS_AT_ONCE: usize = 8;
+/// The limits of a lane's first call, and the factor by which each further call may be larger.
+const FIRST_RECORDS: u32 = 16;
+const FIRST_TIME: Duration = Duration::from_millis(4);
+const GROWTH: u32 = 8;
+/// The size of the matches of one call, unless the lane reads ahead.
+const CALL_BYTES: usize = 2 << 20;
+/// A smaller allowance would make calls shorter than a page needs.
+const LEAST_READ_AHEAD_BYTES: usize = 32 << 10;
+const CALLS_AT_ONCE: usize = 8;
 
 /// What to look for.
 pub(super) struct Scan<'a> {
@@ -56,9 +54,10 @@ pub(super) struct Scan<'a> {
     /// Where reading stops, in its direction. `None` for the end or the start of each partition.
     pub(super) until: Option<OffsetSpec>,
     pub(super) is_backward: bool,
+    pub(super) filter: SearchFilter,
     pub(super) limit: usize,
-    /// What to keep of a record; `None` if it is not wanted.
-    pub(super) keep: &'a dyn Fn(&ConsumedRecord, Decoded) -> Option<Vec<u8>>,
+    /// What to keep of a record that passes the filter.
+    pub(super) keep: &'a dyn Fn(&ConsumedRecord, Decoded) -> Vec<u8>,
 }
 
 /// What a scan has found.
@@ -92,7 +91,7 @@ pub(super) struct Lane {
     bound: u64,
     /// That of the last record before the edge.
     edge_rank: i64,
-    window: u64,
+    calls: u32,
     found: VecDeque<Found>,
     /// The sum of the bytes in `found`.
     found_bytes: usize,
@@ -158,7 +157,7 @@ struct Run<'a> {
     /// How much one lane may keep beyond the needs of this page.
     read_ahead_bytes: usize,
     kept_bytes: Cell<usize>,
-    open_bytes: Cell<u64>,
+    notes: RefCell<SearchNotes>,
     page: RefCell<Page>,
 }
 
@@ -185,7 +184,7 @@ impl Scan<'_> {
             deadline: Instant::now() + TIME,
             read_ahead_bytes: earlier.allowance(&call.share.memory) / partitions.len().max(1),
             kept_bytes: Cell::new(0),
-            open_bytes: Cell::new(0),
+            notes: RefCell::default(),
             page: RefCell::default(),
         };
         let beginning = run.begin_all(cursor);
@@ -202,6 +201,7 @@ impl Scan<'_> {
         run.merge(&mut lanes).await?;
         let mut page = run.page.take();
         page.notes.extend(run.decoder.into_notes());
+        page.notes.extend(run.notes.into_inner().to_sentences());
         for lane in lanes {
             let position = lane.position(self.is_backward);
             cursor.offsets.insert(lane.partition, position);
@@ -235,10 +235,11 @@ impl Scan<'_> {
         }
     }
 
-    fn rank(&self, record: &ConsumedRecord) -> i64 {
-        match self.is_backward {
-            true => !record.timestamp_ms,
-            false => record.timestamp_ms,
+    fn rank(&self, timestamp_ms: i64) -> i64 {
+        if self.is_backward {
+            !timestamp_ms
+        } else {
+            timestamp_ms
         }
     }
 }
@@ -313,7 +314,7 @@ impl Run<'_> {
             edge,
             bound,
             edge_rank: i64::MIN,
-            window: if scan.is_backward { 1 } else { FIRST_WINDOW },
+            calls: 0,
             found: VecDeque::new(),
             found_bytes: 0,
             read_at: Instant::now(),
@@ -356,7 +357,7 @@ impl Run<'_> {
             let behind = Vec::from_iter(lanes.iter_mut().filter(may_have_earlier));
             if !behind.is_empty() && self.may_read() {
                 let reading = behind.into_iter().map(|lane| self.advance(lane));
-                let reading = stream::iter(reading).buffer_unordered(WINDOWS_AT_ONCE);
+                let reading = stream::iter(reading).buffer_unordered(CALLS_AT_ONCE);
                 reading.try_collect::<()>().await?;
                 continue;
             }
@@ -373,186 +374,104 @@ impl Run<'_> {
     fn may_read(&self) -> bool {
         Instant::now() < self.deadline
             && !self.turn.recall().is_cancelled()
-            && self.page.borrow().scanned_bytes < MAX_SCANNED_BYTES
             && self.kept_bytes.get() < MAX_KEPT_BYTES
     }
 
+    /// Asks the lane's leader for its next matches.
     async fn advance(&self, lane: &mut Lane) -> Result<(), Error> {
         if !self.may_read() {
             return Ok(());
         }
-        // A first window gets its time in any case, so that every request makes progress.
-        let deadline = match lane.has_answered {
-            true => self.deadline,
-            false => Instant::now() + PATIENCE,
-        };
-        let mut window = Window::new(self.scan, lane, self.read_ahead_bytes);
-        let reading = timeout_at(deadline, self.read_window(lane.partition, &mut window));
-        match self.turn.recall().run_until_cancelled(reading).await {
+        // A first call gets its time in any case, so that every request makes progress.
+        let mut deadline = self.deadline;
+        if !lane.has_answered {
+            deadline = Instant::now() + PATIENCE;
+        }
+        let searching = timeout_at(deadline, self.search(lane));
+        match self.turn.recall().run_until_cancelled(searching).await {
             Some(Ok(Ok(()))) => lane.has_answered = true,
+            // A leader of version 0.1 cannot search, and will be replaced during the upgrade.
+            Some(Ok(Err(error))) if error.reason() == Reason::Unsupported => lane.is_silent = true,
             Some(Ok(Err(error))) if !error.is_retriable() => return Err(error.into()),
-            Some(Err(_)) if lane.has_answered || window.records > 0 => lane.has_answered = true,
+            Some(Err(_)) if lane.has_answered => {}
             Some(_) => lane.is_silent = true,
             None => {}
         }
-        let mut page = self.page.borrow_mut();
-        page.scanned_records += window.records;
-        page.scanned_bytes += window.bytes;
-        self.open_bytes.update(|all| all - window.open_bytes);
-        let dropped_bytes = window.finish(lane);
-        self.kept_bytes.update(|all| all - dropped_bytes);
         Ok(())
     }
 
-    /// Leaves the window unfinished if it takes too much.
-    async fn read_window(
-        &self,
-        partition: u32,
-        window: &mut Window<'_>,
-    ) -> Result<(), highwater_client::Error> {
-        let (topic, Range { start, end }) = (&self.scan.selection.topic, window.offsets.clone());
-        let fetch_bytes = if end - start > 64 * FIRST_WINDOW {
-            1 << 20
-        } else {
-            64 << 10
-        };
-        let builder = super::consumer(self.client, fetch_bytes);
-        let builder = builder.assign(topic, partition, StartOffset::at(start));
-        let mut consumer = builder.build().await?;
-        loop {
-            let mut record = match consumer.next_until_end().await {
-                Ok(Some(record)) if record.offset < end => record,
-                Ok(_) => break,
-                Err(error) => {
-                    let next = error.unreadable().ok_or_else(|| error.clone())?.end;
-                    self.page
-                        .borrow_mut()
-                        .notes
-                        .push(format!("skipped: {error}"));
-                    consumer.seek(topic, partition, StartOffset::at(next))?;
-                    continue;
-                }
-            };
-            // A batch can take 16 MiB, and a record a hundred as JSON. Of the windows that are read
-            // side by side, the last one goes on.
-            let open_in_others = self.open_bytes.get() - window.open_bytes;
-            window.open_bytes = consumer.buffered_bytes();
-            self.open_bytes.set(open_in_others + window.open_bytes);
-            if open_in_others >= MAX_OPEN_BYTES {
+    /// Makes one call, and moves the lane over the matches that it may keep.
+    async fn search(&self, lane: &mut Lane) -> Result<(), highwater_client::Error> {
+        let is_backward = self.scan.is_backward;
+        let mut search = self.next_search(lane);
+        let found = search
+            .next_page()
+            .await?
+            .expect("a search has a first page");
+        lane.calls += 1;
+        lane.read_at = Instant::now();
+        self.page.borrow_mut().scanned_records += found.scanned_records;
+        self.page.borrow_mut().scanned_bytes += found.scanned_bytes;
+        self.notes.borrow_mut().extend(search.take_notes());
+        for mut record in found.records {
+            // As JSON, a record can be a hundred times larger.
+            let of_others = self.kept_bytes.get() - lane.found_bytes;
+            let max_bytes = MAX_TAKEN_BYTES.max(self.read_ahead_bytes);
+            if of_others >= MAX_KEPT_BYTES || lane.found_bytes > max_bytes {
                 return Ok(());
             }
             let decoded = self.decoder.apply(&mut record).await?;
-            let of_others = self.kept_bytes.get() - window.kept_bytes;
-            if of_others >= MAX_KEPT_BYTES {
-                return Ok(());
-            }
-            let wants_more = window.add(&record, decoded);
-            self.kept_bytes.set(of_others + window.kept_bytes);
-            if record.offset + 1 == end {
-                break;
-            }
-            if !wants_more {
-                return Ok(());
-            }
-            // A batch can hold a million records, and other requests share the thread.
+            let kept = (self.scan.keep)(&record, decoded);
+            self.kept_bytes.update(|all| all + kept.len());
+            lane.found_bytes += kept.len();
+            lane.edge = record.offset + u64::from(!is_backward);
+            lane.edge_rank = self.scan.rank(record.timestamp_ms);
+            lane.found.push_back(Found {
+                offset: record.offset,
+                rank: lane.edge_rank,
+                kept,
+            });
+            // Other requests share the thread.
             tokio::task::consume_budget().await;
         }
-        window.is_whole = true;
+        if let Some(timestamp_ms) = found.reached_timestamp_ms {
+            lane.edge_rank = self.scan.rank(timestamp_ms);
+        }
+        // The leader may have narrowed the range, because records were deleted or lost.
+        let Range { start, end } = found.left;
+        if is_backward {
+            lane.edge = end;
+            lane.bound = start;
+        } else {
+            lane.edge = start;
+            lane.bound = end;
+        }
         Ok(())
     }
-}
 
-/// The records of one window, which arrive in the order of their offsets.
-struct Window<'a> {
-    scan: &'a Scan<'a>,
-    read_ahead_bytes: usize,
-    offsets: Range<u64>,
-    /// Where the lane stands after it, unless it is read forward to its end.
-    edge: u64,
-    edge_rank: Option<i64>,
-    is_whole: bool,
-    found: VecDeque<Found>,
-    kept_bytes: usize,
-    /// Of the batches that its consumer holds.
-    open_bytes: u64,
-    records: u64,
-    bytes: u64,
-}
-
-impl<'a> Window<'a> {
-    /// The next one of a lane.
-    fn new(scan: &'a Scan<'a>, lane: &Lane, read_ahead_bytes: usize) -> Self {
-        let offsets = match scan.is_backward {
-            true => lane.bound.max(lane.edge.saturating_sub(lane.window))..lane.edge,
-            false => lane.edge..lane.bound.min(lane.edge.saturating_add(lane.window)),
-        };
-        Self {
-            scan,
-            read_ahead_bytes,
-            edge: offsets.start,
-            offsets,
-            edge_rank: None,
-            is_whole: false,
-            found: VecDeque::new(),
-            kept_bytes: 0,
-            open_bytes: 0,
-            records: 0,
-            bytes: 0,
+    /// The calls of a lane begin small and grow, so that all lanes advance at a similar pace, and a
+    /// page with an early match reads little of the other partitions.
+    fn next_search(&self, lane: &Lane) -> Search {
+        let scan = self.scan;
+        let growth = GROWTH.saturating_pow(lane.calls);
+        let mut records = FIRST_RECORDS.saturating_mul(growth);
+        let mut bytes = self.read_ahead_bytes;
+        if bytes < LEAST_READ_AHEAD_BYTES {
+            records = records.min(u32::try_from(scan.limit).unwrap_or(u32::MAX));
+            bytes = CALL_BYTES;
         }
-    }
-
-    /// Returns whether it wants more.
-    fn add(&mut self, record: &ConsumedRecord, decoded: Decoded) -> bool {
-        let (scan, offset, rank) = (self.scan, record.offset, self.scan.rank(record));
-        let parts = [&record.key, &record.value].into_iter().flatten();
-        self.bytes += RECORD_BYTES + parts.map(|bytes| bytes.len() as u64).sum::<u64>();
-        self.records += 1;
-        if !scan.is_backward || self.edge_rank.is_none() {
-            self.edge_rank = Some(rank);
+        let search = self.client.search(&scan.selection.topic, lane.partition);
+        let search = search
+            .filter(scan.filter.clone())
+            .skip_deleted()
+            .skip_unreadable()
+            .page_records(records)
+            .page_bytes(u32::try_from(bytes).unwrap_or(u32::MAX))
+            .page_time(FIRST_TIME.saturating_mul(growth));
+        if scan.is_backward {
+            search.backward().offsets(lane.bound..lane.edge)
+        } else {
+            search.offsets(lane.edge..lane.bound)
         }
-        if let Some(kept) = (scan.keep)(record, decoded) {
-            self.kept_bytes += kept.len();
-            self.found.push_back(Found { offset, rank, kept });
-        }
-        if !scan.is_backward {
-            self.edge = offset + 1;
-            return !self.is_full() && self.bytes < MAX_SCANNED_BYTES;
-        }
-        // Backward the last ones come first, and the others are read again by a later window.
-        while self.is_full()
-            && self.found.len() > 1
-            && let Some(dropped) = self.found.pop_front()
-        {
-            self.kept_bytes -= dropped.kept.len();
-            (self.edge, self.edge_rank) = (dropped.offset + 1, Some(dropped.rank));
-        }
-        self.bytes < MAX_BACKWARD_WINDOW_BYTES
-    }
-
-    fn is_full(&self) -> bool {
-        let fills_page = self.found.len() > self.scan.limit || self.kept_bytes > MAX_TAKEN_BYTES;
-        fills_page && self.kept_bytes >= self.read_ahead_bytes
-    }
-
-    /// Moves the lane over what was read, and returns the kept bytes that are of no use: backward,
-    /// the beginning of a window does not touch the lane's edge.
-    fn finish(mut self, lane: &mut Lane) -> usize {
-        let fitting = (WINDOW_BYTES * self.records).checked_div(self.bytes);
-        let most = match self.is_whole {
-            true => lane.window.max(FIRST_WINDOW).saturating_mul(8),
-            false => lane.window,
-        };
-        lane.window = fitting.map_or(most, |fitting| fitting.clamp(1, most));
-        match (self.scan.is_backward, self.is_whole) {
-            (true, false) => return self.kept_bytes,
-            (true, true) => self.found.make_contiguous().reverse(),
-            (false, true) => self.edge = self.offsets.end,
-            (false, false) => {}
-        }
-        lane.edge_rank = self.edge_rank.unwrap_or(lane.edge_rank);
-        (lane.edge, lane.found) = (self.edge, self.found);
-        lane.found_bytes = self.kept_bytes;
-        lane.read_at = Instant::now();
-        0
     }
 }

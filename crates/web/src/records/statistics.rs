@@ -8,6 +8,7 @@ use highwater_client::{Admin, ConsumedRecord, Offset, StartOffset};
 use highwater_commands::offset_spec::OffsetSpec;
 use highwater_formats::json_record;
 use highwater_proto::CollectTree as _;
+use highwater_proto::v1::SearchFilter;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
@@ -32,11 +33,12 @@ pub(crate) async fn keys(call: &Call<'_>) -> Result<Document, Error> {
         from: OffsetSpec::End,
         until: None,
         is_backward: true,
+        filter: SearchFilter::default(),
         limit: SAMPLE_RECORDS,
         keep: &|record: &ConsumedRecord, _| {
             let mut key = Vec::new();
             json_record::write_bytes(record.key.as_deref(), &mut key);
-            Some(key)
+            key
         },
     };
     let mut cursor = Cursor::of(None, selection.id)?;

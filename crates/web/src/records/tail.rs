@@ -69,7 +69,7 @@ pub(crate) async fn tail(call: &Call<'_>) -> Result<Answer, Error> {
 
 impl Tail {
     async fn begin(call: &Call<'_>) -> Result<Self, Error> {
-        let filter = filter::from_parameters(&call.parameters)?;
+        let (_, filter) = filter::from_parameters(&call.parameters)?;
         let from = place(call, "from")?;
         let _place = call.share.tails.try_take();
         let _place = _place.ok_or_else(|| Error::busy("tails", "server.web.max_tails"))?;
