@@ -2,45 +2,24 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { after, before, test } from "node:test";
-import { inspect, launch, openTab, shows } from "./browser.js";
-import { Cluster, until } from "./cluster.js";
+import { test } from "node:test";
+import { inspect, shows } from "./browser.js";
+import { until } from "./cluster.js";
+import {
+  cluster,
+  createMinutes,
+  dialog,
+  MINUTE_MS,
+  NOON_UTC,
+  page,
+  press,
+  preview,
+  produce,
+  useConsole,
+  visit,
+} from "./fixture.js";
 
-const MINUTE_MS = 60_000;
-/** 13:00 in Berlin. */
-const NOON_UTC = Date.UTC(2013, 0, 2, 12);
-
-let cluster;
-let browser;
-let page;
-before(async () => {
-  // The broker and the browser are in different zones.
-  process.env.TZ = "UTC";
-  browser = await launch();
-  cluster = await Cluster.start({ count: 1 });
-  page = await openTab(browser, "Europe/Berlin");
-});
-after(() => Promise.all([browser?.close(), cluster?.stop()]));
-
-const visit = (place) => page.goto(cluster.url(`/ui/#/${place}`));
-const dialog = () => page.getByRole("dialog");
-const press = (name, within = page) =>
-  within.getByRole("button", { name, exact: true }).first().click();
-const produce = (topic, count, record) =>
-  cluster.api(`POST /topics/${topic}/records?keep_partitions`, {
-    body: Array.from({ length: count }, (_, n) => ({ value: `v${n}`, ...record(n) })),
-  });
-
-/** A topic with one record a minute, from noon in UTC on. */
-async function createMinutes(topic) {
-  await cluster.create(topic, 1);
-  await produce(topic, 180, (n) => ({ timestamp: NOON_UTC + n * MINUTE_MS }));
-}
-
-async function preview(label, text) {
-  await page.getByLabel(label).fill(text);
-  await press("Preview");
-}
+useConsole();
 
 test("a trim reads a time in the browser's zone, and its preview shows that time", async () => {
   await createMinutes("trimmed");
@@ -78,7 +57,6 @@ test("a search and a seek find a record by the time that the page shows for it",
   const shown = await firstRow.getByRole("cell").nth(2).textContent();
   assert.equal(shown, "2013-01-02 13:10:00.000");
 
-  await visit("schemas");
   await visit(`topics/sought?from=${encodeURIComponent(`@${shown}`)}&order=oldest`);
   assert.equal(await firstRow.locator(".opener").textContent(), "10");
   await inspect(page, "from-a-time");
@@ -181,4 +159,15 @@ test("the preview of a lower retention counts from the append, not from timestam
   await cluster.create("ahead", 1);
   await produce("ahead", 20, () => ({ timestamp: Date.now() + 50 * MINUTE_MS }));
   assert.equal(await lost("ahead", "5s"), 20);
+});
+
+test("the settings follow a change while they are open", async () => {
+  await page.clock.install();
+  await visit("cluster/settings?search=compaction.bytes_per_second");
+  await shows(page, "67108864");
+  await cluster.cli("cluster config set compaction.bytes_per_second=1234567");
+  await until("the new value", async () => {
+    await page.clock.fastForward(15_000);
+    return page.getByText("1234567").count();
+  });
 });

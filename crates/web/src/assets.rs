@@ -21,6 +21,7 @@ const CONSOLE: &[(&str, &[u8])] = files![
     "charts.js",
     "export.js",
     "forms.js",
+    "freshness.js",
     "icon.svg",
     "index.html",
     "load.js",

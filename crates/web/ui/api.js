@@ -1,6 +1,11 @@
 // Requests to the API.
 
 const TOKEN = "highwater.token";
+const QUERY_TIMEOUT_MS = 30_000;
+/** A deletion may wait for a backup first. */
+const CHANGE_TIMEOUT_MS = 120_000;
+/** The broker sends a comment on an idle tail every 15 s. */
+const TAIL_SILENCE_MS = 25_000;
 
 /** An error as the API tells it. */
 export class Failure extends Error {
@@ -20,12 +25,12 @@ export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
 
 /** Logs in, and keeps a token in place of the credential. @param {string} authorization */
 export async function logIn(authorization) {
-  const answer = await send("POST", url("/session", {}), { headers: { authorization } });
-  sessionStorage.setItem(TOKEN, parse(await answer.text()).token);
+  const { data } = await request("POST", url("/session", {}), { headers: { authorization } });
+  sessionStorage.setItem(TOKEN, data.token);
 }
 
 export async function logOut() {
-  await send("DELETE", url("/session", {})).catch(() => {});
+  await request("DELETE", url("/session", {})).catch(() => {});
   sessionStorage.removeItem(TOKEN);
   location.reload();
 }
@@ -36,7 +41,7 @@ export async function logOut() {
  * @returns {Promise<{data: AnswerOf<"get", P>, notes: string[]}>}
  */
 export async function get(path, values, signal) {
-  return read(await send("GET", url(path, values), { signal }));
+  return request("GET", url(path, values), { signal });
 }
 
 /**
@@ -47,25 +52,35 @@ export async function get(path, values, signal) {
  * @returns {Promise<{data: AnswerOf<M, P>, notes: string[]}>}
  */
 export async function change(method, path, values, body) {
-  const options = { body: JSON.stringify(body), headers: { "content-type": "application/json" } };
-  return read(await send(method.toUpperCase(), url(path, values), options));
-}
-
-/** Posts to the schema registry's REST API. @param {string} path @param {Values} body */
-export async function post(path, body) {
-  const options = { body: JSON.stringify(body), headers: { "content-type": "application/json" } };
-  return (await read(await send("POST", new URL(`../${path}`, location.href).href, options))).data;
+  return request(method.toUpperCase(), url(path, values), { body });
 }
 
 /**
- * The events of a tail, as many at a time as have arrived.
+ * A request to the schema registry's REST API.
+ * @param {"GET" | "POST"} method @param {string} path @param {Values} [body]
+ */
+export function registry(method, path, body) {
+  return request(method, new URL(`../${path}`, location.href).href, { body });
+}
+
+/**
+ * The events of a tail, as many at a time as have arrived. Fails if the broker falls silent.
  * @param {Values} values @param {AbortSignal} signal
  */
 export async function* tail(values, signal) {
-  const answer = await send("GET", url("/topics/{topic}/tail", values), { signal });
+  const silence = new AbortController();
+  /** @template T @param {Promise<T>} waiting */
+  const unlessSilent = (waiting) => {
+    const timer = setTimeout(() => silence.abort(), TAIL_SILENCE_MS);
+    return waiting.catch(noResponse("GET")).finally(() => clearTimeout(timer));
+  };
+  const options = { signal: AbortSignal.any([signal, silence.signal]) };
+  const answer = await unlessSilent(send("GET", url("/topics/{topic}/tail", values), options));
   const reader = answer.body?.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
-  for (let piece = await reader?.read(); piece && !piece.done; piece = await reader?.read()) {
+  while (reader) {
+    const piece = await unlessSilent(reader.read());
+    if (piece.done) return;
     const blocks = (rest + piece.value).split("\n\n");
     rest = blocks.pop() ?? "";
     yield blocks.map((block) => {
@@ -105,22 +120,37 @@ export function url(path, values) {
   return address.href;
 }
 
-/** @param {Response} answer */
-async function read(answer) {
-  const notes = parse(answer.headers.get("highwater-notes") ?? "[]");
-  return { data: parse(await answer.text()), notes };
-}
+/** @typedef {{headers?: Record<string, string>, body?: Values, signal?: AbortSignal}} Options */
+
+/** Turns a network error or a timeout into a `Failure`. @param {string} method */
+const noResponse = (method) => (/** @type {unknown} */ error) => {
+  if (error instanceof Failure) throw error;
+  throw new Failure(0, { message: "the broker does not respond", no_effect: method === "GET" });
+};
 
 /**
- * @param {string} method @param {string} address
- * @param {{headers?: Record<string, string>, body?: string, signal?: AbortSignal}} [options]
+ * Sends a request and reads its JSON, within a time limit.
+ * @param {string} method @param {string} address @param {Options} [options]
  */
-async function send(method, address, options = {}) {
+async function request(method, address, options = {}) {
+  const timeout = AbortSignal.timeout(method === "GET" ? QUERY_TIMEOUT_MS : CHANGE_TIMEOUT_MS);
+  const signal = options.signal ? AbortSignal.any([options.signal, timeout]) : timeout;
+  const answer = await send(method, address, { ...options, signal }).catch(noResponse(method));
+  const text = await answer.text().catch(noResponse(method));
+  /** @type {string[]} */
+  const notes = parse(answer.headers.get("highwater-notes") ?? "[]");
+  return { data: parse(text || "null"), notes };
+}
+
+/** @param {string} method @param {string} address @param {Options} options */
+async function send(method, address, { body, signal, ...options }) {
   const token = sessionStorage.getItem(TOKEN);
-  const headers = { ...(token && { authorization: `Bearer ${token}` }), ...options.headers };
-  const answer = await fetch(address, { ...options, method, headers }).catch(() => {
-    throw new Failure(0, { message: "the broker does not respond", no_effect: method === "GET" });
-  });
+  const headers = {
+    ...(token && { authorization: `Bearer ${token}` }),
+    ...(body && { "content-type": "application/json" }),
+    ...options.headers,
+  };
+  const answer = await fetch(address, { method, headers, signal, body: JSON.stringify(body) });
   if (answer.ok) return answer;
   if (answer.status === 401 && !options.headers?.authorization) {
     sessionStorage.removeItem(TOKEN);

@@ -6,6 +6,10 @@ import { useEffect, useState } from "./vendor/hooks.js";
 /** The default pause between two answers to a query, in milliseconds. */
 export const REFRESH_MS = 5000;
 export const SOON_MS = 1500;
+/** How late an answer may be before the previous answer counts as stale. */
+const GRACE_MS = 10_000;
+/** The same when a hidden tab becomes visible, and its data is already old. */
+const MIN_GRACE_MS = 1000;
 const MAX_POINTS = 240;
 const MAX_SERIES = 200;
 
@@ -55,24 +59,35 @@ function next(signal, event) {
 export function useLoaded(key, ask, every, first = every) {
   const id = JSON.stringify(key);
   /** @type {Omit<Loaded<T>, "reload"> & {id: string}} */
-  const fresh = { id, notes: [], at: 0 };
+  const fresh = { id, notes: [], at: 0, isStale: false };
   const [state, setState] = useState(fresh);
   const [round, setRound] = useState(0);
   useEffect(() => {
     const control = new AbortController();
     const { signal } = control;
+    /** @param {Partial<Loaded<T>>} changes */
+    const update = (changes) => {
+      if (!signal.aborted) setState((old) => ({ ...(old.id === id ? old : fresh), ...changes }));
+    };
     (async () => {
       let wait = first < every ? first : undefined;
+      let staleAt = Date.now() + GRACE_MS;
       do {
+        const began = Date.now();
+        const patience = Math.max(MIN_GRACE_MS, staleAt - began);
+        const overdue = setTimeout(() => update({ isStale: true }), patience);
         const outcome = await ask(signal).then(
-          (answer) => ({ ...answer, error: undefined, at: Date.now() }),
-          (/** @type {Error} */ error) => ({ error }),
+          (answer) => ({ ...answer, error: undefined, at: Date.now(), isStale: false }),
+          (/** @type {Error} */ error) => ({ error, isStale: true }),
         );
-        if (signal.aborted) return;
-        setState((old) => ({ ...(old.id === id ? old : fresh), ...outcome }));
+        clearTimeout(overdue);
+        update(outcome);
         // Each refusal is a line in the audit log.
         if (isRefusal(outcome.error)) return;
-        await pause(wait ?? every * slowness, signal);
+        const pauseMs = wait ?? every * slowness;
+        const tookMs = Date.now() - began;
+        staleAt = Date.now() + pauseMs + tookMs + GRACE_MS;
+        await pause(pauseMs, signal);
         wait = undefined;
       } while (every > 0 && !signal.aborted);
     })();

@@ -1,6 +1,7 @@
 // What pages are made of.
 
 import { Failure, isRefusal } from "./api.js";
+import { Age, Dated, Updated } from "./freshness.js";
 import { href, setQuery } from "./location.js";
 import { count, counted, sentence } from "./text.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
@@ -41,7 +42,7 @@ export function Page({ title, section, status, actions, children }) {
       section && h("a", { class: "back", href: href([section.toLowerCase()]) }, section),
       h("h1", { ref: heading, tabIndex: -1 }, title),
       status,
-      h("div", { class: "actions" }, actions),
+      h("div", { class: "actions" }, h(Updated, null), actions),
     ),
     children,
   );
@@ -98,19 +99,36 @@ export function problem(error) {
   );
 }
 
+/** Notes of the broker, if there are any. @param {string[]} notes */
+export const warnings = (notes) =>
+  notes.length > 0 && notice("warning", ...notes.map((note) => h("p", null, prose(note))));
+
+/** @param {Loaded<unknown>} query */
+function outOfDate({ at, error }) {
+  return h(
+    "div",
+    { class: "notice warning out-of-date", role: "status" },
+    h("b", null, "Out of date: last updated ", h(Age, { at }), " ago. "),
+    prose(error?.message ?? "the broker has not responded yet"),
+  );
+}
+
 /**
- * What a query has found, with what went wrong. The rest of the page does not wait for it.
+ * What a query has found, with its notes and its age. The rest of the page does not wait for it.
  * @template T
  * @param {Loaded<T>} query @param {(data: T) => Children} show
  */
-export const loaded = ({ data, error, notes }, show) =>
-  h(
+export function loaded(query, show) {
+  const { data, error, notes, isStale } = query;
+  if (data === undefined) return error ? problem(error) : h("p", { class: "loading" }, "Loading…");
+  return h(
     Fragment,
     null,
-    error && problem(error),
-    notes.length > 0 && notice("warning", ...notes.map((note) => h("p", null, prose(note)))),
-    data === undefined ? !error && h("p", { class: "loading" }, "Loading…") : show(data),
+    isStale && outOfDate(query),
+    warnings(notes),
+    h(Dated, { query }, show(data)),
   );
+}
 
 /** Says that there is nothing, and what to do next. @param {string} title @param {Children[]} next */
 export const empty = (title, ...next) =>

@@ -5,6 +5,9 @@ const INVISIBLE = /(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
 
+/** The browser's time zone, such as Europe/Berlin. */
+export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
 /** @param {string} text */
 export const visible = (text) =>
   text.replace(INVISIBLE, (it) => `\\u${it.charCodeAt(0).toString(16).padStart(4, "0")}`);

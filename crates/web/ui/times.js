@@ -2,11 +2,8 @@
 // zone too. The broker would read them in its own.
 
 import { notice, prose } from "./parts.js";
-import { time } from "./text.js";
+import { time, ZONE } from "./text.js";
 import { h } from "./vendor/preact.js";
-
-/** The browser's time zone, such as Europe/Berlin. */
-export const ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 const DATE_AND_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?))?$/i;
 const TIME_OF_DAY = /^\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?$/;

@@ -28,6 +28,8 @@ interface Loaded<T> {
   notes: string[];
   /** When the data arrived. */
   at: number;
+  /** Whether the latest request failed or is overdue. */
+  isStale: boolean;
   reload(): void;
 }
 

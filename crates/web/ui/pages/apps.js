@@ -3,6 +3,7 @@
 import { useGet } from "../load.js";
 import {
   badge,
+  button,
   Command,
   card,
   empty,
@@ -132,7 +133,7 @@ function SetAside({ app, kind }) {
     null,
     card(
       title,
-      null,
+      button("Refresh", records.reload),
       loaded(records, (all) =>
         all.length > 0 ? table(title, columns, all.toReversed()) : empty("None"),
       ),

@@ -199,7 +199,7 @@ function Settings({ text }) {
     none: "No broker responds",
   };
   return listing(
-    useGet("/cluster/config", { all: true }, 0),
+    useGet("/cluster/config", { all: true }, 15_000),
     { ...words, aside: search("Find a key", text) },
     show,
   );

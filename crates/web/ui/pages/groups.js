@@ -3,6 +3,7 @@
 import { change } from "../api.js";
 import { Lines, meter } from "../charts.js";
 import { Action, field } from "../forms.js";
+import { staleClass } from "../freshness.js";
 import { adaptTo, REFRESH_MS, remember, SOON_MS, useGet } from "../load.js";
 import { href } from "../location.js";
 import {
@@ -19,8 +20,8 @@ import {
   stats,
   table,
 } from "../parts.js";
-import { commandLine, count, counted, estimate, span, sum } from "../text.js";
-import { absolute, previewNotes, ZONE } from "../times.js";
+import { commandLine, count, counted, estimate, span, sum, ZONE } from "../text.js";
+import { absolute, previewNotes } from "../times.js";
 import { h } from "../vendor/preact.js";
 import { finding } from "./overview.js";
 import { Configs, queueCards } from "./queues.js";
@@ -55,8 +56,12 @@ const COLUMNS = [
 /** @param {{listed: Schemas["ListedGroup"]}} props */
 function Row({ listed }) {
   const values = { group: listed.group, no_configs: true };
-  const described = useGet("/groups/{group}", values, 10_000).data;
-  return h("tr", null, cells(COLUMNS, { ...listed, described }));
+  const query = useGet("/groups/{group}", values, 10_000);
+  return h(
+    "tr",
+    { class: staleClass(query) },
+    cells(COLUMNS, { ...listed, described: query.data }),
+  );
 }
 
 /** @param {Schemas["ListedGroup"][]} groups */

@@ -18,8 +18,8 @@ import {
   notice,
   problem,
 } from "../parts.js";
-import { commandLine, count, counted, sentence, time } from "../text.js";
-import { absolute, ZONE } from "../times.js";
+import { commandLine, count, counted, sentence, time, ZONE } from "../text.js";
+import { absolute } from "../times.js";
 import { useRef, useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { MAX_LIVE, usePages, useTail } from "./reading.js";

@@ -1,6 +1,6 @@
 // The schema registry: subjects, their versions and how they differ, and a trial of a new one.
 
-import { post } from "../api.js";
+import { registry } from "../api.js";
 import { Action, choice, field, labelled, submit } from "../forms.js";
 import { adaptTo, useGet } from "../load.js";
 import { href } from "../location.js";
@@ -57,8 +57,9 @@ const successor = ({ format, references }, schema) => ({ schemaType: format, ref
 
 /** What the registry says about a new version. @param {string} subject @param {Values} body */
 async function verdict(subject, body) {
+  const path = `compatibility/${versionsOf(subject)}?verbose=true`;
   /** @type {{messages: string[]}} */
-  const { messages } = await post(`compatibility/${versionsOf(subject)}?verbose=true`, body);
+  const { messages } = (await registry("POST", path, body)).data;
   if (messages.length === 0) return notice("good", "It is compatible.");
   const problems = messages.map((it) => h("p", null, prose(it)));
   return notice("warning", h("strong", null, "It is not compatible."), ...problems);
@@ -86,7 +87,7 @@ function Register({ like }) {
     preview: (entered) => verdict(...request(entered)),
     apply: async (entered) => {
       const [subject, body] = request(entered);
-      const { version } = await post(versionsOf(subject), body);
+      const { version } = (await registry("POST", versionsOf(subject), body)).data;
       location.assign(href(["schemas", subject], { version: String(version) }));
     },
   });

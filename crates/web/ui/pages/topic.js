@@ -30,8 +30,9 @@ import {
   sentence,
   span,
   sum,
+  ZONE,
 } from "../text.js";
-import { absolute, previewNotes, ZONE } from "../times.js";
+import { absolute, previewNotes } from "../times.js";
 import { useRef, useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { moveTable } from "./cluster.js";

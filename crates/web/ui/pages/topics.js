@@ -2,6 +2,7 @@
 
 import { change } from "../api.js";
 import { Action, check, field } from "../forms.js";
+import { staleClass } from "../freshness.js";
 import { adaptTo, rates, remember, SOON_MS, useGet } from "../load.js";
 import { href } from "../location.js";
 import { badge, cells, directory, empty, link, Page, table } from "../parts.js";
@@ -57,7 +58,7 @@ const COLUMNS = [
 /** @param {{listed: Schemas["ListedTopic"]}} props */
 function Row({ listed }) {
   const query = useGet("/topics/{topic}", { topic: listed.topic }, 10_000, SOON_MS);
-  return h("tr", null, cells(COLUMNS, { ...listed, query }));
+  return h("tr", { class: staleClass(query) }, cells(COLUMNS, { ...listed, query }));
 }
 
 export function CreateTopic() {

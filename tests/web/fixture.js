@@ -1,0 +1,59 @@
+// A cluster in UTC and a tab in Berlin, which all tests of a file share.
+
+import { after, before } from "node:test";
+import { launch, openTab } from "./browser.js";
+import { Cluster, until } from "./cluster.js";
+
+export const MINUTE_MS = 60_000;
+/** 13:00 in Berlin. */
+export const NOON_UTC = Date.UTC(2013, 0, 2, 12);
+
+export let cluster;
+export let page;
+
+/** Starts both before the file's tests. The options are those of `Cluster.start`. */
+export function useConsole(options) {
+  let browser;
+  before(async () => {
+    process.env.TZ = "UTC";
+    browser = await launch();
+    cluster = await Cluster.start({ count: 1, ...options });
+    page = await openTab(browser, "Europe/Berlin");
+  });
+  after(() => Promise.all([browser?.close(), cluster?.stop()]));
+}
+
+/** Loads a view anew, so that nothing of the previous view can satisfy a test. */
+export async function visit(place) {
+  await page.goto("about:blank");
+  await page.goto(cluster.url(`/ui/#/${place}`));
+}
+
+export const dialog = () => page.getByRole("dialog");
+
+export const press = (name, within = page) =>
+  within.getByRole("button", { name, exact: true }).first().click();
+
+export async function preview(label, text) {
+  await dialog().getByLabel(label).fill(text);
+  await press("Preview");
+}
+
+/** Produces `count` records. `record` gives the fields of the record with a number. */
+export const produce = (topic, count, record = () => ({})) =>
+  cluster.api(`POST /topics/${topic}/records?keep_partitions`, {
+    body: Array.from({ length: count }, (_, n) => ({ value: `v${n}`, ...record(n) })),
+  });
+
+/** A topic with one record a minute, from noon in UTC on. */
+export async function createMinutes(topic) {
+  await cluster.create(topic, 1);
+  await produce(topic, 180, (n) => ({ timestamp: NOON_UTC + n * MINUTE_MS }));
+}
+
+/** Waits until the elements have exactly these texts. */
+export const showsTexts = (locator, texts) =>
+  until(`the texts ${texts}`, async () => {
+    const shown = await locator.allTextContents();
+    return shown.join() === texts.join();
+  });
