@@ -2,34 +2,11 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { connect } from "node:http2";
 import { test } from "node:test";
 import { Cluster, until } from "./cluster.js";
+import { call, field } from "./grpc.js";
 import { startWithNetwork } from "./network.js";
 
-/** The status of a gRPC call, and its answer as text. `message` has fewer than 128 bytes. */
-async function call(t, { client }, method, message, headers) {
-  const grpc = connect(`http://127.0.0.1:${client}`).on("error", () => {});
-  t.after(() => grpc.destroy());
-  const stream = grpc.request({
-    ":method": "POST",
-    ":path": `/highwater.v1.${method}`,
-    "content-type": "application/grpc",
-    ...headers,
-  });
-  let status;
-  for (const event of ["response", "trailers"]) {
-    stream.on(event, (fields) => {
-      status = fields["grpc-status"];
-    });
-  }
-  const request = Buffer.from(`\0\0\0\0${String.fromCharCode(message.length)}${message}`);
-  const text = Buffer.concat(await stream.end(request).toArray()).toString();
-  return { status, text };
-}
-
-/** A field of a protobuf message that holds text or another message. */
-const field = (number, text) => String.fromCharCode(8 * number + 2, text.length) + text;
 const PARTITION = field(1, field(1, "t"));
 const NOT_LEADER = /NOT_LEADER_OR_FOLLOWER|LEADER_NOT_AVAILABLE/;
 

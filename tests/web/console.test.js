@@ -241,7 +241,7 @@ test("a schema is added, tried and compared, and its markup stays text", async (
   await page.getByRole("link", { name: "Try a change" }).click();
   await page.getByLabel("A new version").fill(schema({ name: "needed", type: "int" }));
   await press("Check");
-  await shows(page, "It is not compatible.");
+  await shows(page, "The schema is not compatible.");
   await inspect(page, "trial");
   await press("Add a version");
   await dialog()
@@ -305,25 +305,6 @@ test("a record that is sent again keeps its partition and the headers that are n
   assert.deepEqual(records[1].headers, JSON.parse(edit(JSON.stringify(headers))));
 });
 
-test("an abort spares a transaction that began after its dialog was opened", async (t) => {
-  const [open, aborts] = [{ owner: "pay", state: "open", age_ms: 90_000, partitions: [] }, []];
-  t.after(() => page.unrouteAll());
-  await page.route(/v1\/transactions/, (route) => {
-    if (route.request().method() === "POST") aborts.push(open.age_ms);
-    return route.fulfill({ json: [{ ...open, timeout_ms: 900_000 }] });
-  });
-  await visit("cluster/transactions");
-  await press("Abort");
-  await page.getByLabel("To confirm").fill("pay");
-  open.age_ms = 5;
-  await press("Abort", dialog());
-  await shows(page, "has begun another");
-  open.age_ms = 800_000;
-  await press("Abort", dialog());
-  await dialog().waitFor({ state: "detached" });
-  assert.deepEqual(aborts, [800_000]);
-});
-
 test("a share group shows its queues, what holds them up, and its configs", async () => {
   await cluster.create("mails", 1);
   await cluster.cli("produce mails", "hello\n");
@@ -347,14 +328,14 @@ test("a share group shows its queues, what holds them up, and its configs", asyn
 
 test("a change is previewed, and a loss must be confirmed by name", async () => {
   await visit("groups/shipping");
-  await press("Seek");
+  await press("Reset offsets");
   await page.getByLabel("Resume at").fill("start");
   await press("Preview");
   await dialog().getByText("orders/5").waitFor();
   await inspect(page, "seek");
   const committed = async () => (await cluster.api("GET /groups/shipping")).partitions[0].committed;
   assert.ok((await committed()) > 0);
-  await press("Seek", dialog());
+  await press("Reset offsets", dialog());
   await until("the seek", async () => (await committed()) === 0);
 
   await visit("topics/payments/configs");
@@ -368,7 +349,7 @@ test("a change is previewed, and a loss must be confirmed by name", async () => 
   await page.getByLabel("Value").fill("60d");
   await press("Preview");
   await press("Change", dialog());
-  await page.getByRole("cell", { name: "5184000000", exact: true }).waitFor();
+  await page.getByRole("cell", { name: "5184000000 60 days", exact: true }).waitFor();
 
   await press("Delete");
   await shows(page, "This deletes 4,000 records in 3 partitions");

@@ -23,9 +23,10 @@ export function useConsole(options) {
   after(() => Promise.all([browser?.close(), cluster?.stop()]));
 }
 
-/** Loads a view anew, so that nothing of the previous view can satisfy a test. */
+/** Opens a view by way of an empty one, so that nothing of the previous view can satisfy a test. */
 export async function visit(place) {
-  await page.goto("about:blank");
+  await page.goto(cluster.url("/ui/#/nowhere"));
+  await page.getByText("No such page").waitFor();
   await page.goto(cluster.url(`/ui/#/${place}`));
 }
 
@@ -37,6 +38,13 @@ export const press = (name, within = page) =>
 export async function preview(label, text) {
   await dialog().getByLabel(label).fill(text);
   await press("Preview");
+}
+
+/** Presses the dialog's last button, and returns the outcome that the page then reports. */
+export async function apply(verb) {
+  await press(verb, dialog());
+  await dialog().waitFor({ state: "detached" });
+  return page.locator(".outcome .notice").textContent();
 }
 
 /** Produces `count` records. `record` gives the fields of the record with a number. */

@@ -62,10 +62,10 @@ test("a search and a seek find a record by the time that the page shows for it",
   await inspect(page, "from-a-time");
 
   await visit("groups/replay");
-  await press("Seek");
+  await press("Reset offsets");
   await preview("Resume at", `@${shown}`);
   await shows(dialog(), `from ${shown} (Europe/Berlin) on`);
-  await press("Seek", dialog());
+  await press("Reset offsets", dialog());
   await dialog().waitFor({ state: "detached" });
   assert.equal((await cluster.api("GET /groups/replay")).partitions[0].committed, 10);
 });
@@ -106,7 +106,7 @@ test("lag, advice and a seek cover the partitions in which a group has no commit
   await visit("groups/billing");
   await shows(page, "orders/2");
   await inspect(page, "uncommitted");
-  await press("Seek");
+  await press("Reset offsets");
   await preview("Resume at", "end");
   await shows(dialog(), "The group will skip 200 records");
   await press("Cancel");

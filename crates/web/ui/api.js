@@ -29,8 +29,9 @@ export async function logIn(authorization) {
   sessionStorage.setItem(TOKEN, data.token);
 }
 
+/** Keeps the token if the broker has not revoked it, so that the user can try again. */
 export async function logOut() {
-  await request("DELETE", url("/session", {})).catch(() => {});
+  await request("DELETE", url("/session", {}));
   sessionStorage.removeItem(TOKEN);
   location.reload();
 }

@@ -1,11 +1,6 @@
-// Fields, and the dialog that every change goes through.
+// The fields of forms.
 
-import { button, problem } from "./parts.js";
-import { useContext, useEffect, useRef, useState } from "./vendor/hooks.js";
-import { createContext, Fragment, h } from "./vendor/preact.js";
-
-/** Whether the broker refuses changes at this port. */
-export const ReadOnly = createContext(false);
+import { h } from "./vendor/preact.js";
 
 /** @typedef {Record<string, string>} Entered */
 
@@ -42,77 +37,37 @@ export const submit = (take) => (/** @type {Event} */ event) => {
 };
 
 /**
- * @typedef {object} Change
- * @property {string} title
- * @property {string} verb What the button says that makes the change.
- * @property {string} [label] What the button says that opens the dialog.
- * @property {string} [kind] The class of that button.
- * @property {Children} [fields]
- * @property {(values: Entered) => Promise<Children>} [preview] Says what would happen, first.
- * @property {string} [confirm] A name that must be typed, because something is lost.
- * @property {(values: Entered) => Promise<unknown>} apply
+ * A field for an offset or a time, with a date picker. `absolute` reads what is entered.
+ * @param {string} label @param {string} name @param {Parameters<typeof field>[2]} [options]
  */
-
-/** A button that opens the dialog for a change. @param {Change} change */
-export function Action(change) {
-  const [isOpen, setOpen] = useState(false);
-  if (useContext(ReadOnly)) return null;
-  return h(
-    Fragment,
-    null,
-    button(change.label ?? change.verb, () => setOpen(true), change.kind),
-    isOpen && h(Dialog, { ...change, onClose: () => setOpen(false) }),
-  );
-}
-
-/** @param {Change & {onClose: () => void}} props */
-function Dialog({ title, verb, fields, preview, confirm, apply, onClose }) {
-  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
-  const [previewed, setPreviewed] = useState(/** @type {Children} */ (null));
-  const [error, setError] = useState(/** @type {Error | null} */ (null));
-  const [isBusy, setBusy] = useState(false);
-  const [typed, setTyped] = useState("");
-  const isFinal = !preview || previewed !== null;
-  /** @param {Entered} values */
-  const step = (values) => {
-    setError(null);
-    setBusy(true);
-    const work = isFinal
-      ? apply(values).then(() => dialog.current?.close())
-      : preview(values).then(setPreviewed);
-    work.catch(setError).finally(() => setBusy(false));
+export function positionField(label, name, options) {
+  /** @param {Event} event */
+  const inputs = (event) => {
+    const wrapper = /** @type {Element} */ (event.currentTarget).closest(".position");
+    return /** @type {[HTMLInputElement, HTMLInputElement]} */ ([
+      ...(wrapper?.querySelectorAll("input") ?? []),
+    ]);
   };
-  useEffect(() => {
-    dialog.current?.showModal();
-    if (preview && !fields) step({});
-  }, []);
-  const isConfirming = isFinal && confirm !== undefined;
-  const name = h("input", {
-    autocomplete: "off",
-    onInput: (it) => setTyped(it.currentTarget.value),
-  });
-  const disabled = isBusy || (isConfirming && typed !== confirm);
+  /** @param {Event} event */
+  const onInput = (event) => {
+    const [text, picker] = inputs(event);
+    text.value = picker.value && `@${picker.value.replace("T", " ")}`;
+  };
+  /** @param {Event} event */
+  const onClick = (event) => {
+    const [, picker] = inputs(event);
+    picker.showPicker();
+  };
+  const icon = h("path", { d: "M3 5h14v12H3zM3 9h14M7 3v4M13 3v4" });
   return h(
-    "dialog",
-    { ref: dialog, onClose, "aria-label": title },
+    "div",
+    { class: "position" },
+    field(label, name, options),
+    h("input", { type: "datetime-local", tabIndex: -1, "aria-hidden": true, onInput }),
     h(
-      "form",
-      { onSubmit: submit(step) },
-      h("h2", null, title),
-      fields && h("fieldset", { disabled: isBusy, onInput: () => setPreviewed(null) }, fields),
-      previewed,
-      isConfirming && labelled(`To confirm, type ${confirm}`, name),
-      error && problem(error),
-      h(
-        "div",
-        { class: "actions" },
-        button("Cancel", () => dialog.current?.close()),
-        h(
-          "button",
-          { class: isConfirming ? "danger" : "primary", disabled },
-          isFinal ? verb : "Preview",
-        ),
-      ),
+      "button",
+      { type: "button", class: "slight", "aria-label": "Pick a date and time", onClick },
+      h("svg", { viewBox: "0 0 20 20", "aria-hidden": true }, icon),
     ),
   );
 }

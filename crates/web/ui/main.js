@@ -1,7 +1,7 @@
 // The frame of the console: login, navigation, and the page that the address asks for.
 
 import { Failure, get, hasToken, logOut } from "./api.js";
-import { ReadOnly } from "./forms.js";
+import { Dialogs } from "./dialog.js";
 import { useLoaded } from "./load.js";
 import { href, usePlace } from "./location.js";
 import { Access } from "./pages/access.js";
@@ -13,10 +13,11 @@ import { Overview } from "./pages/overview.js";
 import { Subject, Subjects } from "./pages/schemas.js";
 import { Topic } from "./pages/topic.js";
 import { Topics } from "./pages/topics.js";
-import { button, empty, link, Page, problem } from "./parts.js";
+import { button, empty, link, notice, Page, problem, prose } from "./parts.js";
+import { Session } from "./session.js";
 import { visible } from "./text.js";
-import { useEffect } from "./vendor/hooks.js";
-import { h, options, render } from "./vendor/preact.js";
+import { useEffect, useState } from "./vendor/hooks.js";
+import { Fragment, h, options, render } from "./vendor/preact.js";
 
 const THEME = "highwater.theme";
 /** The sections, each with the strokes of its icon. */
@@ -66,6 +67,17 @@ function switchTheme() {
   localStorage.setItem(THEME, style.colorScheme);
 }
 
+function LogOut() {
+  const [error, setError] = useState(/** @type {Error | null} */ (null));
+  const failure = `you are still logged in, because the logout failed: ${error?.message}. Try again`;
+  return h(
+    Fragment,
+    null,
+    error && notice("bad", prose(failure)),
+    button("Log out", () => logOut().catch(setError), "slight"),
+  );
+}
+
 /** @param {string} section @param {Schemas["Identity"]} user */
 function sidebar(section, user) {
   const links = Object.entries(SECTIONS).map(([title, d]) => {
@@ -83,7 +95,7 @@ function sidebar(section, user) {
       "div",
       { class: "user" },
       user.method !== "none" && h("span", null, user.principal.replace(/^User:/, "")),
-      hasToken() && button("Log out", logOut, "slight"),
+      hasToken() && h(LogOut, null),
       button("Light / dark", switchTheme, "slight"),
     ),
   );
@@ -104,18 +116,24 @@ async function identify() {
 function Console() {
   const place = usePlace();
   const { data, error, reload } = useLoaded("identity", identify, 0);
+  const [hasEnded, setEnded] = useState(false);
   useEffect(() => {
-    if (data?.user) addEventListener("loggedout", reload, { once: true });
-    return () => removeEventListener("loggedout", reload);
+    const onEnd = () => {
+      setEnded(true);
+      reload();
+    };
+    if (data?.user) addEventListener("loggedout", onEnd, { once: true });
+    return () => removeEventListener("loggedout", onEnd);
   }, [data]);
   if (error) return h("main", { class: "alone" }, problem(error), button("Try again", reload));
   if (!data) return h("p", { class: "starting" }, "Highwater");
-  if (!data.user) return h(Login, { methods: data.logins.methods, onDone: reload });
+  if (!data.user) return h(Login, { methods: data.logins.methods, hasEnded, onDone: reload });
+  const isRestricted = data.logins.requires_login && !data.user.admin;
   return h(
-    ReadOnly.Provider,
-    { value: data.logins.read_only },
+    Session.Provider,
+    { value: { isReadOnly: data.logins.read_only, isRestricted } },
     sidebar(place.parts[0] ?? "overview", data.user),
-    h("main", null, page(place)),
+    h("main", null, h(Dialogs, null, page(place))),
   );
 }
 

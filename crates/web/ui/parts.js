@@ -3,7 +3,7 @@
 import { Failure, isRefusal } from "./api.js";
 import { Age, Dated, Updated } from "./freshness.js";
 import { href, setQuery } from "./location.js";
-import { count, counted, sentence } from "./text.js";
+import { count, counted, sentence, withLocalTimes } from "./text.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { Fragment, h } from "./vendor/preact.js";
 
@@ -87,7 +87,9 @@ export const notice = (tone, ...content) =>
 export const prose = (text) =>
   sentence(text)
     .split(/`([^`]+)`|(?<=: )(highwater [^,;]+)/)
-    .map((piece, index) => piece && (index % 3 === 0 ? piece : h("code", null, piece)));
+    .map(
+      (piece, index) => piece && (index % 3 === 0 ? withLocalTimes(piece) : h("code", null, piece)),
+    );
 
 /** @param {Error} error */
 export function problem(error) {
@@ -207,15 +209,16 @@ export const matching = (rows, text, name) =>
 /**
  * Links to the views below `parts`, and the view that is asked for; the first by default.
  * @param {string[]} parts @param {string | undefined} asked @param {Record<string, () => Children>} views
+ * @param {Record<string, string | undefined>} [query] What all the views share.
  */
-export function tabs(parts, asked, views) {
+export function tabs(parts, asked, views, query) {
   const slug = (/** @type {string} */ title) => title.toLowerCase().replaceAll(" ", "-");
   const titles = Object.keys(views);
   const shown = titles.find((title) => slug(title) === asked) ?? titles[0] ?? "";
   const links = titles.map((title) =>
     h(
       "a",
-      { href: href([...parts, slug(title)]), "aria-current": title === shown && "page" },
+      { href: href([...parts, slug(title)], query), "aria-current": title === shown && "page" },
       title,
     ),
   );

@@ -2,6 +2,8 @@
 
 /** What could hide or reorder the text around it. Tabs and line ends do neither. */
 const INVISIBLE = /(?![\t\n])[\p{Cc}\p{Bidi_Control}\u200b\u2028\u2029\ufeff]/gu;
+/** A time on its own, as opposed to one in a name or in `@TIME`. */
+const UTC_TIME = /(?<=^|\s)\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
 
@@ -47,12 +49,35 @@ export function span(seconds) {
   return `${count(seconds / 86400)} days`;
 }
 
+/** A configured duration, which unlike `span` is not rounded. @param {number} ms */
+export function duration(ms) {
+  /** @type {[string, number][]} */
+  const units = [
+    [ms < 2 * 86_400_000 ? "day" : "days", 86_400_000],
+    ["h", 3_600_000],
+    ["min", 60_000],
+    ["s", 1000],
+    ["ms", 1],
+  ];
+  const parts = [];
+  let rest = ms;
+  for (const [name, size] of units) {
+    if (rest >= size) parts.push(`${count(Math.floor(rest / size))} ${name}`);
+    rest %= size;
+  }
+  return parts.join(" ") || "0 ms";
+}
+
 /** Local time; the number itself if no calendar has it. @param {number | bigint} ms */
 export function time(ms) {
   const local = new Date(Number(ms) - new Date(Number(ms)).getTimezoneOffset() * 60000);
   if (ms < 0 || !(local.getUTCFullYear() <= 9999)) return String(ms);
   return local.toISOString().replace("T", " ").slice(0, 23);
 }
+
+/** Shows the UTC times in a message of the broker like all other times. @param {string} text */
+export const withLocalTimes = (text) =>
+  text.replace(UTC_TIME, (utc) => `${time(Date.parse(utc))} (${ZONE})`);
 
 /** A message of the broker as a sentence. @param {string} text */
 export const sentence = (text) =>

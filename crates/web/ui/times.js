@@ -1,9 +1,7 @@
 // Times that people type. The console shows times in the browser's zone, so it reads them in that
 // zone too. The broker would read them in its own.
 
-import { notice, prose } from "./parts.js";
 import { time, ZONE } from "./text.js";
-import { h } from "./vendor/preact.js";
 
 const DATE_AND_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?))?$/i;
 const TIME_OF_DAY = /^\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?$/;
@@ -14,7 +12,6 @@ const WITHOUT_LOCAL_ZONE = [
   /^-?(\d+ ?[a-z]+,? ?)+(ago)?$/,
   /\d\d:\d\d(:\d\d(\.\d+)?)? ?(Z|UTC|GMT|[+-]\d\d(:?\d\d)?)(\[.+])?$/,
 ];
-const UTC_TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z/g;
 
 /**
  * An offset or `@TIME` as the broker must get it: a local time becomes UTC.
@@ -59,16 +56,4 @@ function onDay(date, clock) {
     throw new Error(`there is no ${date} ${clock} in ${ZONE}`);
   }
   return found;
-}
-
-/**
- * What a dry run has noted, such as how it read a time. Times are shown as on the other pages.
- * @param {string[]} notes
- */
-export function previewNotes(notes) {
-  const lines = notes
-    .filter((note) => !/dry.run|as follows$/.test(note))
-    .map((note) => note.replace(/^at \S+: /, ""))
-    .map((note) => note.replace(UTC_TIME, (utc) => `${time(Date.parse(utc))} (${ZONE})`));
-  return lines.length > 0 && notice("plain", ...lines.map((line) => h("p", null, prose(line))));
 }

@@ -1,28 +1,24 @@
-// Brokers, moves, clients, transactions and settings.
+// Brokers, moves, clients and settings.
 
-import { change, get } from "../api.js";
 import { meter } from "../charts.js";
-import { Action } from "../forms.js";
 import { useGet } from "../load.js";
 import {
   badge,
-  cells,
   link,
   listing,
   loaded,
   matching,
-  notice,
   Page,
   search,
   stats,
   table,
   tabs,
 } from "../parts.js";
-import { bytes, count, span } from "../text.js";
-import { useRef } from "../vendor/hooks.js";
+import { bytes, count } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { Backup } from "./backup.js";
 import { SlowLog } from "./slow-log.js";
+import { Transactions } from "./transactions.js";
 
 /** @param {Schemas["Broker"][]} brokers */
 export function brokerTable(brokers) {
@@ -108,66 +104,6 @@ function Clients() {
     none: "No client is connected",
   };
   return listing(useGet("/cluster/clients"), words, (rows) => table("Clients", columns, rows));
-}
-
-/** @param {{owner: string, onDone: () => void}} props */
-function Abort({ owner, onDone }) {
-  // That of the transaction which was shown: its owner may begin another meanwhile.
-  const shown = useRef({ age: 0, at: 0 });
-  const ageNow = async () => {
-    const { data } = await get("/transactions", {});
-    const found = data.find((it) => it.owner === owner && it.state === "open");
-    if (!found) throw new Error("that transaction has ended");
-    return found.age_ms ?? 0;
-  };
-  return h(Action, {
-    title: `Abort the transaction of ${owner}`,
-    verb: "Abort",
-    kind: "slight",
-    confirm: owner,
-    preview: async () => {
-      shown.current = { age: await ageNow(), at: performance.now() };
-      return notice("warning", "No reader of committed records will get what it has produced.");
-    },
-    apply: async () => {
-      const { age, at } = shown.current;
-      const waited = performance.now() - at;
-      if (age > 0 && (await ageNow()) < waited + age / 2) {
-        throw new Error("that transaction has ended, and its producer has begun another");
-      }
-      await change("post", "/transactions/{owner}/abort", { owner }).then(onDone);
-    },
-  });
-}
-
-function Transactions() {
-  const query = useGet("/transactions");
-  /** @param {Schemas["Transaction"]} it */
-  const abort = ({ owner, state }) =>
-    state === "open" && h(Abort, { key: owner, owner, onDone: query.reload });
-  const held = (/** @type {Schemas["Transaction"]} */ it) =>
-    it.partitions.map((at) => `${at.topic}/${at.partition}`).join(", ");
-  /** @type {Column<Schemas["Transaction"]>[]} */
-  const columns = [
-    { title: "Owner", kind: "wrap", cell: (it) => it.owner },
-    { title: "State", cell: (it) => badge(it.state) },
-    {
-      title: "Age",
-      kind: "number",
-      cell: (it) => span(it.age_ms === null ? null : it.age_ms / 1000),
-    },
-    { title: "Timeout", kind: "number wide", cell: (it) => span(it.timeout_ms / 1000) },
-    { title: "Holds back", kind: "grow", cell: held },
-    { title: "Action", cell: abort },
-  ];
-  const words = {
-    title: "Transactions",
-    line: "highwater transaction list",
-    none: "No transaction is open",
-  };
-  /** @param {Schemas["Transaction"]} it */
-  const row = (it) => h("tr", { key: it.owner }, cells(columns, it));
-  return listing(query, words, (rows) => table("Transactions", columns, rows, row));
 }
 
 /** @param {{text: string}} props */

@@ -1,11 +1,8 @@
 // Groups: how far behind they are, and why.
 
-import { change } from "../api.js";
 import { Lines, meter } from "../charts.js";
-import { Action, field } from "../forms.js";
 import { staleClass } from "../freshness.js";
 import { adaptTo, REFRESH_MS, remember, SOON_MS, useGet } from "../load.js";
-import { href } from "../location.js";
 import {
   badge,
   Command,
@@ -15,14 +12,13 @@ import {
   empty,
   link,
   loaded,
-  notice,
   Page,
   stats,
   table,
 } from "../parts.js";
-import { commandLine, count, counted, estimate, span, sum, ZONE } from "../text.js";
-import { absolute, previewNotes } from "../times.js";
+import { commandLine, count, counted, estimate, span } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { deleteGroup, resetOffsets } from "./group-actions.js";
 import { finding } from "./overview.js";
 import { Configs, queueCards } from "./queues.js";
 
@@ -68,18 +64,6 @@ function Row({ listed }) {
 export const groupTable = (groups) =>
   table("Groups", COLUMNS, groups, (listed) => h(Row, { key: listed.group, listed }));
 
-/** @param {Schemas["OffsetChange"][]} changes */
-export const offsetChanges = (changes) =>
-  table(
-    "Offsets",
-    [
-      { title: "Partition", kind: "grow", cell: (it) => `${it.topic}/${it.partition}` },
-      { title: "From", kind: "number", cell: (it) => count(it.from) },
-      { title: "To", kind: "number", cell: (it) => count(it.to) },
-    ],
-    changes,
-  );
-
 /** @param {{query: Record<string, string>}} props */
 export function Groups({ query: { search = "" } }) {
   const groups = useGet("/groups", {}, 15_000);
@@ -95,64 +79,6 @@ export function Groups({ query: { search = "" } }) {
     { title: "Groups" },
     directory(groups, words, (it) => it.group, groupTable),
   );
-}
-
-/** @param {Schemas["Group"]} described @param {() => void} reload */
-function actions({ group, members, queues }, reload) {
-  /** @param {Record<string, string>} entered @param {boolean} dry_run */
-  const seek = async ({ to, topics }, dry_run) =>
-    change(
-      "post",
-      "/groups/{group}/seek",
-      { group },
-      { to: absolute(to), topics: topics?.replaceAll(" ", "") || null, dry_run },
-    );
-  const running = members.length > 0 && notice("warning", "Stop the members of the group first.");
-  return [
-    h(Action, {
-      title: `Seek ${group}`,
-      verb: "Seek",
-      fields: [
-        running,
-        field("Resume at", "to", {
-          required: true,
-          hint: `start, end, @-1h, @2026-01-01 10:00 (${ZONE}), -100 before the end, or an offset`,
-        }),
-        field("Topics", "topics", {
-          placeholder: `all with ${queues ? "queues" : "committed offsets"}`,
-        }),
-      ],
-      preview: async (entered) => {
-        const { data, notes } = await seek(entered, true);
-        const skipped = sum(data.map((it) => Number(it.skipped)));
-        return [
-          previewNotes(notes),
-          skipped > 0 && notice("warning", `The group will skip ${counted(skipped, "record")}.`),
-          queues && notice("warning", "The queues forget their locks, counts and dead records."),
-          offsetChanges(data),
-          h("p", null, "Seek looks the offsets up again: end, -100 and @-1h move on meanwhile."),
-        ];
-      },
-      apply: (entered) => seek(entered, false).then(reload),
-    }),
-    h(Action, {
-      title: `Delete ${group}`,
-      verb: "Delete",
-      confirm: group,
-      preview: async () => {
-        const { data } = await change("delete", "/groups/{group}", { group, dry_run: true });
-        const lost =
-          data.queues === undefined
-            ? counted(data.committed_partitions, "committed offset")
-            : counted(data.queues, "queue");
-        return [running, notice("warning", `This deletes ${lost}. It cannot be undone.`)];
-      },
-      apply: async () => {
-        await change("delete", "/groups/{group}", { group });
-        location.assign(href(["groups"]));
-      },
-    }),
-  ];
 }
 
 /** One finding for each cause, the worst first. @param {Schemas["Explanation"][]} lines */
@@ -236,7 +162,7 @@ export function Group({ name }) {
       title: name,
       section: "Groups",
       status: data && badge(data.state),
-      actions: data && actions(data, reload),
+      actions: data && [resetOffsets(data, reload), deleteGroup(data)],
     },
     card("Progress", line, loaded(explained, causes)),
     loaded(query, (group) => {

@@ -4,8 +4,12 @@ import { notice, problem } from "../parts.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 
-/** @param {{methods: string[], onDone: () => void}} props */
-export function Login({ methods, onDone }) {
+const ENDED =
+  "Your session has ended. That happens when it is idle for too long, when the broker restarts, " +
+  "and when your user is blocked or gets a new password. Log in again to continue.";
+
+/** @param {{methods: string[], hasEnded: boolean, onDone: () => void}} props */
+export function Login({ methods, hasEnded, onDone }) {
   const [error, setError] = useState(/** @type {Error | null} */ (null));
   const enter = (/** @type {string} */ credential) => logIn(credential).then(onDone, setError);
   const base64 = (/** @type {string} */ text) =>
@@ -35,6 +39,7 @@ export function Login({ methods, onDone }) {
     "main",
     { class: "alone" },
     h("h1", { class: "brand" }, h("img", { src: "icon.svg", alt: "" }), "Highwater"),
+    hasEnded && notice("plain", ENDED),
     takesPasswords && byPassword,
     takesTokens && byToken,
     !takesPasswords && !takesTokens && notice("warning", hint),

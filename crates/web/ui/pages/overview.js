@@ -7,7 +7,7 @@ import { badge, Command, card, empty, link, loaded, Page, prose, stats } from ".
 import { bytes, count, counted, sum } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { brokerTable } from "./cluster.js";
-import { CreateTopic } from "./topics.js";
+import { CreateTopic } from "./topic-actions.js";
 
 /** Each of these queries asks every broker. */
 const SURVEY_MS = 10_000;

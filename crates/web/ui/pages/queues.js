@@ -1,11 +1,10 @@
 // What only a share group has: its queues and its configs.
 
-import { change } from "../api.js";
-import { Action, field } from "../forms.js";
 import { useGet } from "../load.js";
-import { badge, Command, card, link, loaded, notice, prose, table } from "../parts.js";
-import { commandLine, count, sentence, span } from "../text.js";
+import { Command, card, link, loaded, prose, table } from "../parts.js";
+import { commandLine, count, span } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { configTable } from "./configs.js";
 
 /** @typedef {Schemas["Queue"]} Queue */
 
@@ -56,48 +55,18 @@ export function queueCards(queues) {
   ];
 }
 
-/** @param {{group: string, config: Schemas["GroupConfig"], onDone: () => void}} props */
-function Alter({ group, config: { name, value, documentation }, onDone }) {
-  /** @param {string | undefined} to @param {boolean} dry_run */
-  const alter = (to, dry_run) => {
-    const body = to ? { config: { [name]: to } } : { unset: [name] };
-    return change("patch", "/groups/{group}", { group }, { ...body, dry_run });
-  };
-  const hint = `${sentence(documentation)} Leave it empty for the default.`;
-  return h(Action, {
-    title: `Change ${name}`,
-    verb: "Change",
-    kind: "slight",
-    fields: field("Value", "to", { defaultValue: value, hint }),
-    preview: async ({ to }) => {
-      const [changed] = (await alter(to, true)).data;
-      return notice("plain", `From ${value || "the default"} to ${changed?.to ?? "the default"}.`);
-    },
-    apply: ({ to }) => alter(to, false).then(onDone),
-  });
-}
-
 /** They take a right of their own, so they are asked for apart. @param {{group: string}} props */
 export function Configs({ group }) {
   const query = useGet("/groups/{group}/configs", { group }, 60_000);
-  /** @type {Column<Schemas["GroupConfig"]>[]} */
-  const columns = [
-    { title: "Name", kind: "mono", cell: (it) => it.name },
-    { title: "Value", kind: "mono", cell: (it) => it.value || "–" },
-    {
-      title: "Source",
-      cell: (it) => (it.source === "group" ? badge("set here", "good") : "default"),
-    },
-    {
-      title: "Meaning",
-      kind: "grow wide quiet",
-      cell: (it) => h("p", null, prose(it.documentation)),
-    },
-    { title: "Action", cell: (config) => h(Alter, { group, config, onDone: query.reload }) },
-  ];
+  /** @type {import("./configs.js").Owner} */
+  const owner = {
+    name: group,
+    alter: (send, body) => send("patch", "/groups/{group}", { group }, body),
+    reload: query.reload,
+  };
   return card(
     "Configs",
     h(Command, { line: commandLine("highwater", "group", "configs", group) }),
-    loaded(query, (configs) => table("Configs", columns, configs)),
+    loaded(query, (configs) => configTable(owner, configs)),
   );
 }

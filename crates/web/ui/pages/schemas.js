@@ -1,7 +1,8 @@
 // The schema registry: subjects, their versions and how they differ, and a trial of a new one.
 
 import { registry } from "../api.js";
-import { Action, choice, field, labelled, submit } from "../forms.js";
+import { Action } from "../dialog.js";
+import { choice, field, labelled, submit } from "../forms.js";
 import { adaptTo, useGet } from "../load.js";
 import { href } from "../location.js";
 import {
@@ -55,14 +56,19 @@ const editor = (label, defaultValue) =>
 /** @param {Version} like @param {string | undefined} schema */
 const successor = ({ format, references }, schema) => ({ schemaType: format, references, schema });
 
-/** What the registry says about a new version. @param {string} subject @param {Values} body */
-async function verdict(subject, body) {
+/** Why the registry would refuse a new version. @param {string} subject @param {Values} body */
+async function incompatibilities(subject, body) {
   const path = `compatibility/${versionsOf(subject)}?verbose=true`;
   /** @type {{messages: string[]}} */
   const { messages } = (await registry("POST", path, body)).data;
-  if (messages.length === 0) return notice("good", "It is compatible.");
+  return messages;
+}
+
+/** @param {string[]} messages From `incompatibilities`. */
+function verdict(messages) {
+  if (messages.length === 0) return notice("good", "The schema is compatible.");
   const problems = messages.map((it) => h("p", null, prose(it)));
-  return notice("warning", h("strong", null, "It is not compatible."), ...problems);
+  return notice("warning", h("strong", null, "The schema is not compatible."), ...problems);
 }
 
 /** @param {{like?: Version}} props */
@@ -84,11 +90,15 @@ function Register({ like }) {
       !like && choice("Format", "format", Object.values(FORMATS)),
       editor("Schema", like?.schema),
     ],
-    preview: (entered) => verdict(...request(entered)),
-    apply: async (entered) => {
+    plan: async (entered) => {
       const [subject, body] = request(entered);
-      const { version } = (await registry("POST", versionsOf(subject), body)).data;
-      location.assign(href(["schemas", subject], { version: String(version) }));
+      const messages = await incompatibilities(subject, body);
+      const apply = async () => {
+        const { version } = (await registry("POST", versionsOf(subject), body)).data;
+        location.assign(href(["schemas", subject], { version: String(version) }));
+        return `The schema is version ${version} of ${subject}.`;
+      };
+      return { preview: verdict(messages), apply: messages.length === 0 ? apply : undefined };
     },
   });
 }
@@ -125,8 +135,8 @@ export function Subjects({ query: { search = "" } }) {
 }
 
 /** @param {{name: string, tab?: string, query: Record<string, string>}} props */
-export function Subject({ name, tab, query: { version = "latest" } }) {
-  const named = `${name}:${version}`;
+export function Subject({ name, tab, query: asked }) {
+  const named = `${name}:${asked.version ?? "latest"}`;
   const query = useGet("/schemas/{subject}", { subject: named }, 30_000);
   const { data } = query;
   return h(
@@ -139,11 +149,16 @@ export function Subject({ name, tab, query: { version = "latest" } }) {
     },
     loaded(query, (shown) => [
       figures(shown),
-      tabs(["schemas", name], tab, {
-        Schema: () => h("div", { class: "beside" }, text(shown), history(shown, "schema")),
-        Changes: () => h("div", { class: "beside" }, changes(shown), history(shown, "changes")),
-        "Try a change": () => h(Trial, { key: shown.id, like: shown }),
-      }),
+      tabs(
+        ["schemas", name],
+        tab,
+        {
+          Schema: () => h("div", { class: "beside" }, text(shown), history(shown, "schema")),
+          Changes: () => h("div", { class: "beside" }, changes(shown), history(shown, "changes")),
+          "Try a change": () => h(Trial, { key: shown.id, like: shown }),
+        },
+        { version: asked.version },
+      ),
     ]),
     h(Command, { line: commandLine("highwater", "schema", "show", named) }),
   );
@@ -230,7 +245,9 @@ function Trial({ like }) {
   const [outcome, setOutcome] = useState(/** @type {Children} */ (null));
   /** @param {Record<string, string>} entered */
   const check = ({ schema }) =>
-    verdict(like.subject, successor(like, schema)).catch(problem).then(setOutcome);
+    incompatibilities(like.subject, successor(like, schema))
+      .then(verdict, problem)
+      .then(setOutcome);
   return card(
     "Would the registry take this?",
     "nothing is stored",

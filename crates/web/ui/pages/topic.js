@@ -1,10 +1,7 @@
 // One topic: its records, partitions, keys, readers and configs.
 
-import { change } from "../api.js";
 import { Columns, Lines, meter } from "../charts.js";
-import { Action, field } from "../forms.js";
 import { REFRESH_MS, SOON_MS, useGet } from "../load.js";
-import { href } from "../location.js";
 import {
   badge,
   button,
@@ -13,32 +10,21 @@ import {
   empty,
   link,
   loaded,
-  notice,
   Page,
-  prose,
   stats,
   table,
   tabs,
 } from "../parts.js";
-import {
-  bytes,
-  commandLine,
-  count,
-  counted,
-  estimate,
-  rate,
-  sentence,
-  span,
-  sum,
-  ZONE,
-} from "../text.js";
-import { absolute, previewNotes } from "../times.js";
-import { useRef, useState } from "../vendor/hooks.js";
+import { bytes, commandLine, count, counted, estimate, rate } from "../text.js";
+import { useRef } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { moveTable } from "./cluster.js";
-import { groupTable, offsetChanges } from "./groups.js";
-import { content, Produce } from "./record.js";
+import { configTable, isUnlimited, readableConfig } from "./configs.js";
+import { groupTable } from "./groups.js";
+import { Produce } from "./produce.js";
+import { content } from "./record.js";
 import { Records } from "./records.js";
+import { addPartitions, deleteTopic, trimTopic } from "./topic-actions.js";
 import { condition, growth, size } from "./topics.js";
 
 /** @typedef {{topic: Schemas["Topic"], query: Loaded<Schemas["Topic"]>}} Shown */
@@ -49,7 +35,7 @@ export function Topic({ name, tab, query: asked }) {
   const { data } = query;
   const actions = data && [
     h(Produce, { topic: name, label: "Produce", kind: "primary", onDone: query.reload }),
-    h(Delete, { topic: data, query }),
+    deleteTopic(name),
   ];
   return h(
     Page,
@@ -76,95 +62,21 @@ export function Topic({ name, tab, query: asked }) {
   );
 }
 
-/** @param {Schemas["Topic"]} topic */
+/** What limits the records that the topic keeps. @param {Schemas["Topic"]} topic */
 function retention({ configs }) {
   const value = (/** @type {string} */ name) => configs.find((it) => it.name === name)?.value;
-  if (value("cleanup.policy") === "compact") return "the last of each key is kept";
-  const ms = Number(value("retention.ms"));
-  return ms >= 0 ? `kept for ${span(ms / 1000)}` : ms < 0 && "kept for any time";
-}
-
-/** @param {Shown} props */
-function Delete({ topic: { topic } }) {
-  // That of the topic whose loss was shown, even if another takes its name meanwhile.
-  const id = useRef("");
-  return h(Action, {
-    title: `Delete ${topic}`,
-    verb: "Delete",
-    confirm: topic,
-    preview: async () => {
-      const { data, notes } = await change("delete", "/topics/{topic}", { topic, dry_run: true });
-      id.current = data.topic_id;
-      const lost = `${counted(data.records, "record")} in ${counted(data.partitions, "partition")}`;
-      const doubts = notes.filter((it) => it.startsWith("warning")).map((it) => h("p", null, it));
-      return notice("warning", `This deletes ${lost}. It cannot be undone.`, doubts);
-    },
-    apply: async () => {
-      await change("delete", "/topics/{topic}", { topic, topic_id: id.current });
-      location.assign(href(["topics"]));
-    },
-  });
-}
-
-/** @param {Shown} props */
-function Trim({ topic: { topic }, query }) {
-  // The offsets whose loss was shown, even if `end` or `@-1h` mean others meanwhile.
-  const shown = useRef(/** @type {Schemas["OffsetChange"][]} */ ([]));
-  /** @param {Values} body */
-  const trim = (body) => change("post", "/topics/{topic}/trim", { topic }, body);
-  return h(Action, {
-    title: `Trim ${topic}`,
-    verb: "Trim",
-    confirm: topic,
-    fields: [
-      field("Delete the records before", "before", {
-        required: true,
-        hint:
-          `end for all, @-7d for what is older than a week, @2026-01-01 10:00 (${ZONE}), ` +
-          "-1000 to keep 1,000 in each partition, or an offset",
-      }),
-      field("Partitions", "partitions", { placeholder: "all" }),
-    ],
-    preview: async ({ before, partitions }) => {
-      const body = { before: absolute(before), partitions: partitions || null, dry_run: true };
-      const { data, notes } = await trim(body);
-      shown.current = data;
-      const lost = counted(sum(data.map((it) => Number(it.to) - Number(it.from))), "record");
-      return [
-        previewNotes(notes),
-        notice("warning", `This deletes ${lost}. It cannot be undone.`),
-        offsetChanges(data),
-      ];
-    },
-    apply: async () => {
-      for (const { partition, from, to } of shown.current) {
-        if (to !== from) await trim({ before: `${to}`, partitions: `${partition}` });
-      }
-      query.reload();
-    },
-  });
-}
-
-/** @param {Shown} props */
-function partitionActions(props) {
-  const { topic, topic_id, partitions } = props.topic;
-  return [
-    h(Action, {
-      title: `Add partitions to ${topic}`,
-      verb: "Add",
-      label: "Add partitions",
-      fields: field("Partitions in total", "partitions", {
-        type: "number",
-        min: partitions.length + 1,
-        required: true,
-        hint: "Keys then go to other partitions. Partitions cannot be removed.",
-      }),
-      apply: (body) =>
-        change("post", "/topics/{topic}/partitions", { topic }, body).then(props.query.reload),
-    }),
-    // Its dialog closes if another topic takes the name.
-    h(Trim, { key: topic_id, ...props }),
-  ];
+  const policy = value("cleanup.policy");
+  // A user without the permission gets no configs.
+  if (!policy) return undefined;
+  if (policy === "compact") return "compacted: the last record of each key is kept";
+  /** @param {string} name @param {string} suffix */
+  const limit = (name, suffix) => {
+    const text = value(name) ?? "-1";
+    return isUnlimited(text) ? [] : [readableConfig(name, text) + suffix];
+  };
+  const limits = [...limit("retention.ms", ""), ...limit("retention.bytes", " per partition")];
+  const compacted = policy.includes("compact") ? "compacted, " : "";
+  return `${compacted}retention: ${limits.join(" or ") || "unlimited"}`;
 }
 
 /**
@@ -225,7 +137,7 @@ function Partitions({ topic, query }) {
     card("Rate", null, h(Lines, { series: { Records: growth(query) }, format: rate })),
     card(
       "Partitions",
-      partitionActions({ topic, query }),
+      [addPartitions(topic, query.reload), trimTopic(topic, query.reload)],
       table("Partitions", columns, topic.partitions),
     ),
     topic.moves.length > 0 && card("Moves", null, moveTable(topic.moves)),
@@ -297,62 +209,18 @@ function Readers({ name }) {
   );
 }
 
-/** @param {{topic: string, config: Schemas["TopicConfig"], onDone: () => void}} props */
-function Alter({ topic, config: { name, value, documentation }, onDone }) {
-  const [isLossy, setLossy] = useState(false);
-  /** @param {string | undefined} to @param {boolean} dry_run */
-  const alter = (to, dry_run) => {
-    const body = to ? { config: { [name]: to } } : { unset: [name] };
-    return change("patch", "/topics/{topic}", { topic }, { ...body, dry_run });
-  };
-  const hint = `${sentence(documentation)} Leave it empty for the default.`;
-  return h(Action, {
-    title: `Change ${name}`,
-    verb: "Change",
-    kind: "slight",
-    confirm: isLossy ? topic : undefined,
-    fields: field("Value", "to", { defaultValue: value, hint }),
-    preview: async ({ to }) => {
-      const { data } = await alter(to, true);
-      const lost = data[0]?.records_lost ?? 0;
-      const losses = lost > 0 ? [`deletes up to ${counted(lost, "record")}`] : [];
-      if (data[0]?.may_lose_more) losses[0] = "may delete records that cannot be counted now";
-      if (name === "cleanup.policy" && to?.includes("compact") && !value.includes("compact")) {
-        losses.push("deletes all but the last record of each key");
-      }
-      setLossy(losses.length > 0);
-      const text = `From ${value} to ${data[0]?.to ?? "the default"}.`;
-      return notice(
-        losses.length > 0 ? "warning" : "plain",
-        text,
-        losses.map((it) => ` This ${it}.`),
-      );
-    },
-    apply: ({ to }) => alter(to, false).then(onDone),
-  });
-}
-
 /** @param {Shown} props */
 function Configs({ topic: { topic, configs }, query }) {
-  /** @type {Column<Schemas["TopicConfig"]>[]} */
-  const columns = [
-    { title: "Name", kind: "mono", cell: (it) => it.name },
-    { title: "Value", kind: "mono", cell: (it) => it.value },
-    {
-      title: "Source",
-      cell: (it) => (it.source === "topic" ? badge("set here", "good") : "default"),
-    },
-    {
-      title: "Meaning",
-      kind: "grow wide quiet",
-      cell: (it) => h("p", null, prose(it.documentation)),
-    },
-    { title: "Action", cell: (config) => h(Alter, { topic, config, onDone: query.reload }) },
-  ];
+  /** @type {import("./configs.js").Owner} */
+  const owner = {
+    name: topic,
+    alter: (send, body) => send("patch", "/topics/{topic}", { topic }, body),
+    reload: query.reload,
+  };
   return h(
     Fragment,
     null,
-    card("Configs", null, table("Configs", columns, configs)),
+    card("Configs", null, configTable(owner, configs)),
     h(Command, {
       line: commandLine("highwater", "topic", "alter", topic, "-c", "retention.ms=7d"),
     }),

@@ -1,13 +1,11 @@
 // The list of topics. Names come first; figures are asked for the rows in view only.
 
-import { change } from "../api.js";
-import { Action, check, field } from "../forms.js";
 import { staleClass } from "../freshness.js";
 import { adaptTo, rates, remember, SOON_MS, useGet } from "../load.js";
-import { href } from "../location.js";
 import { badge, cells, directory, empty, link, Page, table } from "../parts.js";
 import { bytes, count, estimate, rate, sum } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { CreateTopic } from "./topic-actions.js";
 
 /** @param {Schemas["Topic"]} topic */
 export const size = (topic) => sum(topic.partitions.map((it) => it.log_bytes));
@@ -59,36 +57,6 @@ const COLUMNS = [
 function Row({ listed }) {
   const query = useGet("/topics/{topic}", { topic: listed.topic }, 10_000, SOON_MS);
   return h("tr", { class: staleClass(query) }, cells(COLUMNS, { ...listed, query }));
-}
-
-export function CreateTopic() {
-  const number = /** @type {const} */ ({
-    type: "number",
-    min: 1,
-    placeholder: "the broker's default",
-  });
-  return h(Action, {
-    title: "Create a topic",
-    verb: "Create",
-    label: "Create a topic",
-    kind: "primary",
-    fields: [
-      field("Name", "topic", { required: true, hint: "Letters, digits, . _ and -" }),
-      field("Partitions", "partitions", number),
-      field("Replicas", "replicas", number),
-      field("Retention", "retention", {
-        placeholder: "the broker's default",
-        hint: "Such as 7d or 12h",
-      }),
-      check("Compact: keep the last record of each key", "compact"),
-    ],
-    apply: async ({ topic = "", partitions, replicas, retention, compact }) => {
-      const counts = { partitions: partitions || null, replicas: replicas || null };
-      const config = retention ? { "retention.ms": retention } : null;
-      await change("post", "/topics", {}, { topic, ...counts, config, compact: Boolean(compact) });
-      location.assign(href(["topics", topic]));
-    },
-  });
 }
 
 /** @param {{query: Record<string, string>}} props */

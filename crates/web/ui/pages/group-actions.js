@@ -1,0 +1,102 @@
+// The dialogs that reset the offsets of a group and delete a group.
+
+import { Action } from "../dialog.js";
+import { field, positionField } from "../forms.js";
+import { href } from "../location.js";
+import { notice, table } from "../parts.js";
+import { count, counted, sum, ZONE } from "../text.js";
+import { absolute } from "../times.js";
+import { h } from "../vendor/preact.js";
+
+/** @param {Schemas["OffsetChange"][]} changes */
+export const offsetChanges = (changes) =>
+  table(
+    "Offsets",
+    [
+      { title: "Partition", kind: "grow", cell: (it) => `${it.topic}/${it.partition}` },
+      { title: "From", kind: "number", cell: (it) => count(it.from) },
+      { title: "To", kind: "number", cell: (it) => count(it.to) },
+    ],
+    changes,
+  );
+
+/** @param {Schemas["Group"]} described */
+const stopMembers = ({ members }) =>
+  members.length > 0 && notice("warning", "Stop the members of the group first.");
+
+/** @param {Schemas["OffsetChange"][]} changes */
+const skippedRecords = (changes) => sum(changes.map((it) => Number(it.skipped)));
+
+/** Whether a position means another offset as time passes or records arrive. @param {string} to */
+const isMoving = (to) => !/^(start|\d+|@\d{4}-.*|@[\d.]+)$/.test(to);
+
+/** @param {Schemas["Group"]} described @param {() => void} reload */
+export function resetOffsets(described, reload) {
+  const { group, queues } = described;
+  return h(Action, {
+    title: `Reset the offsets of ${group}`,
+    verb: "Reset offsets",
+    fields: [
+      stopMembers(described),
+      positionField("Resume at", "to", {
+        required: true,
+        hint: `start, end, @-1h, @2026-01-01 10:00 (${ZONE}), -100 before the end, or an offset`,
+      }),
+      field("Topics", "topics", {
+        placeholder: `all with ${queues ? "queues" : "committed offsets"}`,
+      }),
+    ],
+    plan: async (entered, { send }) => {
+      const to = absolute(entered.to) ?? "";
+      const body = { to, topics: entered.topics?.replaceAll(" ", "") || null };
+      const path = "/groups/{group}/seek";
+      const { data } = await send("post", path, { group }, { ...body, dry_run: true });
+      const skipped = skippedRecords(data);
+      return {
+        preview: [
+          skipped > 0 && notice("warning", `The group will skip ${counted(skipped, "record")}.`),
+          queues &&
+            notice("warning", "The queues forget their locks, delivery counts and dead letters."),
+          offsetChanges(data),
+          isMoving(to) &&
+            h("p", null, `The reset looks up "${to}" again, so it may set later offsets.`),
+        ],
+        apply: async ({ send }) => {
+          const { data } = await send("post", path, { group }, body);
+          reload();
+          const partitions = counted(data.length, "partition");
+          const skips = counted(skippedRecords(data), "record");
+          return `Reset the offsets of ${group} in ${partitions}, which skipped ${skips}.`;
+        },
+      };
+    },
+  });
+}
+
+/** @param {Schemas["Group"]} described */
+export function deleteGroup(described) {
+  const { group } = described;
+  return h(Action, {
+    title: `Delete ${group}`,
+    verb: "Delete",
+    plan: async (_, { send }) => {
+      const { data } = await send("delete", "/groups/{group}", { group, dry_run: true });
+      const lost =
+        data.queues === undefined
+          ? counted(data.committed_partitions, "committed offset")
+          : counted(data.queues, "queue");
+      return {
+        preview: [
+          stopMembers(described),
+          notice("warning", `This deletes ${lost}. It cannot be undone.`),
+        ],
+        confirm: group,
+        apply: async ({ send }) => {
+          await send("delete", "/groups/{group}", { group });
+          location.assign(href(["groups"]));
+          return `Deleted the group ${group}.`;
+        },
+      };
+    },
+  });
+}
