@@ -100,12 +100,12 @@ test("each page shows real data, accessibly, on a phone and on a desk", async (t
       "topics/orders?field=ship_to.city%3DOslo&key=customer-1003",
       /left to read|That is all/,
     ],
-    ["partitions", "topics/orders/partitions", "leads"],
+    ["partitions", "topics/orders/partitions", "(leader)"],
     ["keys", "topics/orders/keys", "a sample: the newest"],
     ["readers", "topics/orders/readers", "shipping"],
     ["configs", "topics/payments/configs", "set here"],
     ["groups", "groups", /^\d+ min$/],
-    ["group", "groups/shipping", "orders/0 and 5 more"],
+    ["group", "groups/shipping", "and 5 more with this cause"],
     ["members", "groups/billing", "127.0.0.1"],
     ["subjects", "schemas", "JSON Schema"],
     ["schema", "schemas/payments-value", "upgrade consumers first"],
@@ -473,7 +473,7 @@ test("a user logs in, sees what the rules allow, and logs out", async (t) => {
   for (const [file, place, text] of [
     ["check", "check?principal=ada&operation=write&resource=topic&name=orders", "no ACL allows it"],
     ["users", "users", "administrator"],
-    ["rules", "rules", MARKUP],
+    ["acls", "acls", MARKUP],
     ["quotas", "quotas", "10.0 MiB/s"],
   ]) {
     await tab.goto(secure.url(`/ui/#/access/${place}`));

@@ -4,7 +4,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect, shows } from "./browser.js";
 import { PASSWORD } from "./cluster.js";
-import { cluster, page, press, useConsole, visit } from "./fixture.js";
+import { cluster, page, press, showsTexts, useConsole, visit } from "./fixture.js";
+import { openTransaction } from "./transaction.js";
 
 useConsole({ logins: true });
 
@@ -23,12 +24,12 @@ async function logIn(user) {
   await shows(page, "Log out");
 }
 
-test("a restricted user is told when the session ends", async () => {
+test("a restricted user lands on the topics, and is told when the session ends", async () => {
   await cluster.create("orders", 1);
   await createUser("eve", "read topic orders");
   await logIn("eve");
-  await visit("topics/orders");
-  await shows(page, "No records yet");
+  await page.waitForURL(/#\/topics$/);
+  await shows(page, "only the topics that your ACLs allow you to describe");
   await cluster.cli("user block eve");
   await shows(page, "Your session has ended");
   await inspect(page, "session-ended");
@@ -47,4 +48,47 @@ test("a failed logout is an error, and can be repeated", async () => {
   await press("Log out");
   await page.getByLabel("Password").waitFor();
   assert.equal(await status(), 401);
+});
+
+test("a monitoring user is told that ACLs may hide transactions", async (t) => {
+  await cluster.create("ledger", 1);
+  await createUser("monitor", "describe cluster", "describe topic *", "describe group *");
+  await openTransaction(t, cluster, "teller", "ledger");
+  await logIn("monitor");
+  await visit("cluster/transactions");
+  await shows(page, "No transactions that you may see");
+  await inspect(page, "hidden-transactions");
+  await logIn("admin");
+  await visit("cluster/transactions");
+  await shows(page, "teller");
+  assert.equal(await page.getByText("your ACLs").count(), 0);
+});
+
+test("each check of a permission asks the broker, and its headline has the caveats", async () => {
+  await createUser("ada");
+  await logIn("admin");
+  await visit("access/check?principal=ada&operation=write&resource=topic&name=sales");
+  await shows(page, "No: no ACL allows it");
+  for (const [grant, headline] of [
+    ["write topic sales", "Yes: this ACL allows it"],
+    ["describe topic sales --deny", "Only in part"],
+    ["write topic sales --deny --host 10.0.0.0/8", "depends on the client's address"],
+    ["write topic sales --deny", "No: this ACL denies it"],
+  ]) {
+    await cluster.cli(`grant ada ${grant}`);
+    await press("Check");
+    await shows(page, headline);
+  }
+  await inspect(page, "check-denied");
+});
+
+test("ACLs are found by any column, and a literal name differs from a prefix", async () => {
+  await createUser("bob", "read topic a*", "write topic b*", "write topic b* --literal --deny");
+  await logIn("admin");
+  await visit("access/acls");
+  const patterns = page.locator("tbody td:nth-child(6)");
+  await page.getByLabel("Find an ACL").fill("bob deny");
+  await showsTexts(patterns, ["literal"]);
+  await page.getByLabel("Find an ACL").fill("bob allow write");
+  await showsTexts(patterns, ["prefix"]);
 });

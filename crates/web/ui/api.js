@@ -20,6 +20,9 @@ export class Failure extends Error {
 /** Whether the user lacks a right. @param {unknown} error */
 export const isRefusal = (error) => error instanceof Failure && error.status === 403;
 
+/** Whether the broker was not reached, or took too long. @param {unknown} error */
+export const isNoResponse = (error) => error instanceof Failure && error.status === 0;
+
 /** Whether this tab has logged in. */
 export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
 

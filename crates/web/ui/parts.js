@@ -2,12 +2,10 @@
 
 import { Failure, isRefusal } from "./api.js";
 import { Age, Dated, Updated } from "./freshness.js";
-import { href, setQuery } from "./location.js";
-import { count, counted, sentence, withLocalTimes } from "./text.js";
+import { href } from "./location.js";
+import { sentence, withLocalTimes } from "./text.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { Fragment, h } from "./vendor/preact.js";
-
-const PAGE_ROWS = 25;
 
 /** @type {Record<string, Tone>} */
 const TONES = {
@@ -64,6 +62,16 @@ export const badge = (state, tone = TONES[state] ?? "plain") =>
 /** @param {string[]} parts @param {Children} [text] @param {Record<string, string>} [query] */
 export const link = (parts, text = parts.at(-1), query = {}) =>
   h("a", { href: href(parts, query) }, text);
+
+/**
+ * Links to a record.
+ * @param {string} topic @param {number | string} partition @param {number | bigint | string} offset
+ * @param {string} [text]
+ */
+export function recordLink(topic, partition, offset, text = `${topic}/${partition}@${offset}`) {
+  const query = { partitions: `${partition}`, from: `${offset}`, order: "oldest" };
+  return link(["topics", topic], text, query);
+}
 
 /** @param {string} text @param {() => void} onClick @param {string} [kind] */
 export const button = (text, onClick, kind) =>
@@ -140,72 +148,6 @@ export const empty = (title, ...next) =>
 export const scrolling = (label, content) =>
   h("div", { class: "scrolling", role: "group", "aria-label": label, tabIndex: 0 }, content);
 
-/** @template T @param {Column<T>[]} columns @param {T} row */
-export const cells = (columns, row) =>
-  columns.map(({ cell, kind }) => h("td", { class: kind }, cell(row)));
-
-/**
- * @template T
- * @param {string} label @param {Column<T>[]} columns @param {Children} rows
- */
-export function frame(label, columns, rows) {
-  const titles = columns.map(({ title, kind }) => h("th", { class: kind, scope: "col" }, title));
-  const head = h("thead", null, h("tr", null, titles));
-  return scrolling(label, h("table", null, head, h("tbody", null, rows)));
-}
-
-/**
- * A table of any length, a page at a time.
- * @template T
- * @param {string} label @param {Column<T>[]} columns @param {T[]} rows
- * @param {(row: T) => Children} [draw] Makes a row, in place of the columns' cells.
- */
-export function table(label, columns, rows, draw = (row) => h("tr", null, cells(columns, row))) {
-  /** @param {number} start */
-  const page = (start) => frame(label, columns, rows.slice(start, start + PAGE_ROWS).map(draw));
-  return h(Paged, { key: label, total: rows.length, page });
-}
-
-/** @param {{total: number, page: (start: number) => Children}} props */
-function Paged({ total, page }) {
-  const [wanted, setStart] = useState(0);
-  const start = wanted < total ? wanted : 0;
-  const end = Math.min(start + PAGE_ROWS, total);
-  /** @param {string} text @param {number} to */
-  const turn = (text, to) =>
-    h(
-      "button",
-      { type: "button", disabled: to < 0 || to >= total, onClick: () => setStart(to) },
-      text,
-    );
-  return h(
-    Fragment,
-    null,
-    page(start),
-    total > PAGE_ROWS &&
-      h(
-        "footer",
-        null,
-        h("span", null, `${count(start + 1)}–${count(end)} of ${count(total)}`),
-        h("div", { class: "actions" }, turn("Previous", start - PAGE_ROWS), turn("Next", end)),
-      ),
-  );
-}
-
-/** A field that keeps its text in the address, as `search`. @param {string} label @param {string} text */
-export const search = (label, text) =>
-  h("input", {
-    type: "search",
-    placeholder: `${label}  ( / )`,
-    "aria-label": label,
-    defaultValue: text,
-    onInput: (event) => setQuery({ search: event.currentTarget.value }),
-  });
-
-/** @template T @param {T[]} rows @param {string} text @param {(row: T) => string} name */
-export const matching = (rows, text, name) =>
-  rows.filter((row) => name(row).toLowerCase().includes(text.toLowerCase()));
-
 /**
  * Links to the views below `parts`, and the view that is asked for; the first by default.
  * @param {string[]} parts @param {string | undefined} asked @param {Record<string, () => Children>} views
@@ -235,32 +177,4 @@ export function Command({ line }) {
     h("code", null, line),
     "clipboard" in navigator && button(copied === line ? "Copied" : "Copy", copy, "slight"),
   );
-}
-
-/**
- * A list in a card, with its command line.
- * @template T
- * @param {Loaded<T[]>} query
- * @param {{title: string, line: string, none: Children, aside?: Children}} words
- * @param {(rows: T[]) => Children} show
- */
-export function listing(query, { title, line, none, aside }, show) {
-  const nothing = typeof none === "string" ? empty(none) : none;
-  const list = loaded(query, (rows) => (rows.length > 0 ? show(rows) : nothing));
-  return h(Fragment, null, card(title, aside, list), h(Command, { line }));
-}
-
-/**
- * The same for things with names, which are counted and can be searched.
- * @template T
- * @param {Loaded<T[]>} query
- * @param {{noun: string, search: string, line: string, none: Children}} words
- * @param {(row: T) => string} name @param {(rows: T[]) => Children} show
- */
-export function directory(query, { noun, search: text, line, none }, name, show) {
-  const title = query.data ? counted(query.data.length, noun) : `All ${noun}s`;
-  return listing(query, { title, line, none, aside: search(`Find a ${noun}`, text) }, (all) => {
-    const found = matching(all, text, name);
-    return found.length > 0 ? show(found) : empty(`No ${noun} has that in its name`);
-  });
 }

@@ -23,7 +23,7 @@ export const counted = (value, noun) => `${count(value)} ${noun}${value === 1 ? 
 /** @param {number | undefined} value */
 export const rate = (value) => (value === undefined ? "–" : `${short.format(value)}/s`);
 
-/** @param {number} value @param {string | undefined} accuracy */
+/** @param {number | null | undefined} value @param {string | undefined} accuracy */
 export const estimate = (value, accuracy) =>
   (({ at_most: "≤ ", at_least: "≥ ", rough: "≈ " })[accuracy ?? ""] ?? "") + count(value);
 

@@ -36,6 +36,12 @@ interface Loaded<T> {
 interface Column<T> {
   title: string;
   cell(row: T): Children;
-  /** Classes of its cells: `number`, `mono`, `grow`, `wide` (hidden on a phone). */
+  /** Classes of its cells, such as `number`, `mono`, `grow` or `wide` (hidden on a phone). */
   kind?: string;
+  /** Explains a title that is not obvious. */
+  help?: string;
+  /** Makes the column sortable. */
+  sortBy?(row: T): number | string;
+  /** Whether the table is sorted by this column at first. */
+  isFirstSort?: boolean;
 }

@@ -1,22 +1,13 @@
 // Users, rules and quotas, and whether a user may do something.
 
 import { choice, field, submit } from "../forms.js";
+import { listing, matching, search } from "../lists.js";
 import { useGet } from "../load.js";
 import { setQuery } from "../location.js";
-import {
-  badge,
-  Command,
-  card,
-  listing,
-  loaded,
-  matching,
-  notice,
-  Page,
-  search,
-  table,
-  tabs,
-} from "../parts.js";
+import { badge, Command, card, loaded, notice, Page, prose, tabs } from "../parts.js";
+import { table } from "../table.js";
 import { bytes, commandLine } from "../text.js";
+import { useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 
 const OPERATIONS = [
@@ -38,30 +29,62 @@ const VERDICTS = {
   blocked: "No: the user is blocked.",
 };
 
+/** @param {Schemas["Rule"]} rule */
+const effect = (rule) => (rule.deny ? "deny" : "allow");
+
+/** How the name of an ACL is matched. @param {Schemas["Rule"]} rule */
+function pattern({ name, literal }) {
+  if (name === null) return "–";
+  if (literal || !name.endsWith("*")) return "literal";
+  return name === "*" ? "any name" : "prefix";
+}
+
+/** What a search looks at. @param {Schemas["Rule"]} it */
+const ruleText = (it) =>
+  [effect(it), it.principal, it.operation, it.resource, it.name, pattern(it), it.host].join(" ");
+
 /** @param {string} label @param {Schemas["Rule"][]} rules */
 const ruleTable = (label, rules) =>
   table(
     label,
     [
-      { title: "Effect", cell: (it) => (it.deny ? badge("deny", "bad") : badge("allow", "good")) },
+      { title: "Effect", cell: (it) => badge(effect(it), it.deny ? "bad" : "good") },
       { title: "Principal", kind: "wrap", cell: (it) => it.principal },
       { title: "Operation", cell: (it) => it.operation },
       { title: "Resource", cell: (it) => it.resource },
       { title: "Name", kind: "mono grow", cell: (it) => it.name ?? "–" },
-      { title: "From", cell: (it) => it.host ?? "anywhere" },
+      { title: "Pattern", cell: pattern },
+      { title: "Host", cell: (it) => it.host ?? "anywhere" },
     ],
     rules,
   );
+
+/**
+ * @param {Schemas["Verdict"]} answer
+ * @param {string[]} notes They say what else the operation needs, such as `describe`.
+ */
+function headline({ allowed, verdict, by_address }, notes) {
+  /** @param {Tone} tone @param {string} text */
+  const say = (tone, text) => notice(tone, h("b", null, text));
+  if (by_address.length > 0) {
+    return say("warning", "The answer depends on the client's address. Enter an address.");
+  }
+  if (allowed && notes.length > 0) {
+    return say("warning", "Only in part: an ACL allows it, but see the note above.");
+  }
+  return say(allowed ? "good" : "warning", VERDICTS[verdict] ?? verdict);
+}
 
 /** @param {{question: Record<string, string | undefined>}} props */
 function Verdict({ question }) {
   /** @param {string} title @param {Schemas["Rule"][]} rules */
   const more = (title, rules) => rules.length > 0 && [h("p", null, title), ruleTable(title, rules)];
-  return loaded(useGet("/rules/explain", question, 0), (it) => [
-    notice(it.allowed ? "good" : "warning", h("b", null, VERDICTS[it.verdict] ?? it.verdict)),
+  const query = useGet("/rules/explain", question, 0);
+  return loaded(query, (it) => [
+    headline(it, query.notes),
     it.rule && ruleTable("The ACL", [it.rule]),
     more("The closest ACLs", it.closest),
-    more("It depends on the address, by these ACLs", it.by_address),
+    more("The ACLs for particular addresses", it.by_address),
   ]);
 }
 
@@ -74,14 +97,24 @@ function Check({ query: { principal, operation = "read", resource = "topic", nam
     name: resource === "cluster" ? "" : name,
     from,
   };
+  // Each press of Check asks the broker again, also with the same question.
+  const [round, setRound] = useState(0);
+  /** @param {Record<string, string>} entered */
+  const onCheck = (entered) => {
+    setQuery(entered);
+    setRound(round + 1);
+  };
+  const tokenGroups = prose(
+    "this check ignores the groups in a user's token; to include them, use `--member-of` below",
+  );
   const form = h(
     "form",
-    { class: "filters", onSubmit: submit(setQuery) },
-    field("May the user", "principal", { required: true, defaultValue: principal }),
+    { class: "filters", onSubmit: submit(onCheck) },
+    field("User", "principal", { required: true, defaultValue: principal }),
     choice("Operation", "operation", OPERATIONS, operation),
     choice("Resource", "resource", ["topic", "group", "txn", "cluster"], resource),
     field("Name", "name", { defaultValue: name }),
-    field("From the address", "from", { defaultValue: from, placeholder: "any" }),
+    field("Client address", "from", { defaultValue: from, placeholder: "any" }),
     h("button", { class: "primary" }, "Check"),
   );
   const words = [
@@ -94,7 +127,13 @@ function Check({ query: { principal, operation = "read", resource = "topic", nam
   return h(
     Fragment,
     null,
-    card("May this user do that?", null, form, principal && h(Verdict, { question })),
+    card(
+      "Check a permission",
+      null,
+      form,
+      h("p", { class: "quiet" }, tokenGroups),
+      principal && h(Verdict, { key: round, question }),
+    ),
     h(Command, { line: commandLine("highwater", "explain", ...words) }),
   );
 }
@@ -124,18 +163,14 @@ function Users() {
 /** @param {{text: string}} props */
 function Rules({ text }) {
   const words = {
-    title: "Rules",
+    title: "ACLs",
     line: "highwater rules",
-    none: "No rules. Add one with highwater grant",
+    none: "No ACLs. Add one with highwater grant",
   };
   return listing(
     useGet("/rules", {}, 30_000),
     { ...words, aside: search("Find an ACL", text) },
-    (all) =>
-      ruleTable(
-        "Rules",
-        matching(all, text, (it) => `${it.principal} ${it.name}`),
-      ),
+    (all) => ruleTable("ACLs", matching(all, text, ruleText)),
   );
 }
 
@@ -175,7 +210,7 @@ export function Access({ tab, query }) {
     tabs(["access"], tab, {
       Check: () => h(Check, { query }),
       Users: () => h(Users, null),
-      Rules: () => h(Rules, { text: query.search ?? "" }),
+      ACLs: () => h(Rules, { text: query.search ?? "" }),
       Quotas: () => h(Quotas, null),
     }),
   );

@@ -1,5 +1,6 @@
 // Stream processing apps: their stages, and what holds their time back.
 
+import { listing } from "../lists.js";
 import { useGet } from "../load.js";
 import {
   badge,
@@ -8,16 +9,16 @@ import {
   card,
   empty,
   link,
-  listing,
   loaded,
   notice,
   Page,
   prose,
+  recordLink,
   scrolling,
   stats,
-  table,
   tabs,
 } from "../parts.js";
+import { table } from "../table.js";
 import { bytes, commandLine, count, counted, span, sum } from "../text.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { graph, watermark } from "./graph.js";
@@ -48,7 +49,7 @@ export function Apps() {
     h("p", null, "Programs built on highwater-streams appear here. To try one, in the checkout:"),
     h(Command, { line: "cargo run --example iot -- --feed && cargo run --example iot" }),
   );
-  const words = { title: "Stream processing apps", none, line: "highwater app list" };
+  const words = { title: "Stream processing apps", noun: "app", none, line: "highwater app list" };
   return h(
     Page,
     { title: "Apps" },
@@ -90,8 +91,18 @@ function stages(app) {
   /** @type {Column<Schemas["Task"]>[]} */
   const columns = [
     { title: "Task", cell: (it) => `${it.stage}/${it.partition}` },
-    { title: "Watermark", kind: "mono", cell: (it) => watermark([it]) ?? "–" },
-    { title: "Held by", kind: "grow", cell: heldBy },
+    {
+      title: "Watermark",
+      kind: "mono",
+      help: "The event time up to which the task treats its input as complete.",
+      cell: (it) => watermark([it]) ?? "–",
+    },
+    {
+      title: "Held by",
+      kind: "grow",
+      help: "The input that keeps the task's watermark from advancing.",
+      cell: heldBy,
+    },
     {
       title: "Lag",
       kind: "number",
@@ -113,11 +124,8 @@ function stages(app) {
 function SetAside({ app, kind }) {
   const records = useGet(`/apps/{app}/${kind}`, { app }, 0);
   /** @param {Schemas["SetAside"]} it */
-  const origin = ({ from }) => {
-    if (!from) return "computed";
-    const query = { partitions: `${from.partition}`, from: `${from.offset}`, order: "oldest" };
-    return link(["topics", from.topic], `${from.topic}/${from.partition}@${from.offset}`, query);
-  };
+  const origin = ({ from }) =>
+    from ? recordLink(from.topic, from.partition, from.offset) : "computed";
   /** @type {Column<Schemas["SetAside"]>[]} */
   const columns = [
     { title: "From", cell: origin },

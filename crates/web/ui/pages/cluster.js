@@ -1,20 +1,11 @@
 // Brokers, moves, clients and settings.
 
 import { meter } from "../charts.js";
+import { listing, matching, search } from "../lists.js";
 import { useGet } from "../load.js";
-import {
-  badge,
-  link,
-  listing,
-  loaded,
-  matching,
-  Page,
-  search,
-  stats,
-  table,
-  tabs,
-} from "../parts.js";
-import { bytes, count } from "../text.js";
+import { badge, link, loaded, Page, stats, tabs } from "../parts.js";
+import { table } from "../table.js";
+import { bytes } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { Backup } from "./backup.js";
 import { SlowLog } from "./slow-log.js";
@@ -42,7 +33,7 @@ export function brokerTable(brokers) {
         cell: (it) => (it.controller ? "leader" : it.voter ? "voter" : "–"),
       },
       { title: "Stored", kind: "number", cell: (it) => bytes(it.log_bytes) },
-      { title: "Compared", kind: "wide", cell: (it) => meter((it.log_bytes ?? 0) / most) },
+      { title: "Relative size", kind: "wide", cell: (it) => meter((it.log_bytes ?? 0) / most) },
       { title: "Free", kind: "number wide", cell: (it) => bytes(it.free_bytes) },
     ],
     brokers,
@@ -53,9 +44,9 @@ export function brokerTable(brokers) {
 export function moveTable(moves) {
   /** @param {Schemas["Move"]} it */
   const progress = ({ cancelled, entries_copied: copied, entries }) => {
-    if (cancelled) return badge("being undone", "warning");
+    if (cancelled) return badge("cancelling", "warning");
     return entries && copied !== null
-      ? [meter(copied / entries), `${count(copied)} of ${count(entries)} entries`]
+      ? [meter(copied / entries), `${Math.floor((100 * copied) / entries)}%`]
       : "waiting";
   };
   return table(
@@ -89,17 +80,32 @@ function Clients() {
     names.map((name, at) => [at > 0 && ", ", link(["topics", name])]);
   /** @type {Column<Schemas["Client"]>[]} */
   const columns = [
-    { title: "Client", kind: "cut", cell: (it) => it.client_id || "–" },
+    {
+      title: "Client",
+      kind: "cut",
+      sortBy: (it) => it.client_id,
+      cell: (it) => it.client_id || "–",
+    },
     { title: "Address", kind: "mono wide", cell: (it) => it.address },
     { title: "Broker", kind: "number", cell: (it) => it.broker },
     { title: "Protocol", kind: "wide", cell: (it) => it.protocol },
-    { title: "In", kind: "number", cell: (it) => `${bytes(it.bytes_in_per_second)}/s` },
-    { title: "Out", kind: "number", cell: (it) => `${bytes(it.bytes_out_per_second)}/s` },
+    {
+      title: "In",
+      kind: "number",
+      sortBy: (it) => it.bytes_in_per_second,
+      cell: (it) => `${bytes(it.bytes_in_per_second)}/s`,
+    },
+    {
+      title: "Out",
+      kind: "number",
+      sortBy: (it) => it.bytes_out_per_second,
+      cell: (it) => `${bytes(it.bytes_out_per_second)}/s`,
+    },
     { title: "Produces to", kind: "cut", cell: (it) => topics(it.produces_to) },
     { title: "Consumes from", kind: "grow", cell: (it) => topics(it.consumes_from) },
   ];
   const words = {
-    title: "Connections, busiest first",
+    title: "Connections",
     line: "highwater cluster clients",
     none: "No client is connected",
   };
@@ -124,7 +130,7 @@ function Settings({ text }) {
         { title: "Value", kind: "mono grow", cell: (it) => it.value },
         { title: "Source", cell: (it) => it.source },
         { title: "Brokers", kind: "wrap", cell: (it) => it.brokers.join(", ") },
-        { title: "A change acts", cell: (it) => (it.live ? "at once" : "at a restart") },
+        { title: "Changes apply", cell: (it) => (it.live ? "immediately" : "after a restart") },
       ],
       [...rows.values()].sort((a, b) => isDefault(a) - isDefault(b) || a.key.localeCompare(b.key)),
     );
@@ -150,7 +156,9 @@ export function Cluster({ tab, query }) {
     loaded({ ...cluster, notes: [] }, (it) =>
       stats([
         ["Brokers up", `${it.brokers_up} of ${it.brokers}`, `cluster ${it.cluster_id.slice(0, 8)}`],
-        ["Controller", it.controller === null ? "none" : `broker ${it.controller}`, "leads it"],
+        it.controller === null
+          ? ["Controller", "none", "no controller is elected"]
+          : ["Controller", `broker ${it.controller}`, "manages the cluster's metadata"],
         [
           "Balancing",
           it.balancing === null ? "–" : it.balancing ? "on" : "paused",

@@ -2,7 +2,8 @@
 
 import { Action } from "../dialog.js";
 import { field } from "../forms.js";
-import { badge, notice, prose, table } from "../parts.js";
+import { badge, notice, prose } from "../parts.js";
+import { table } from "../table.js";
 import { bytes, counted, duration, sentence } from "../text.js";
 import { h } from "../vendor/preact.js";
 

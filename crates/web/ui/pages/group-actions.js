@@ -3,7 +3,8 @@
 import { Action } from "../dialog.js";
 import { field, positionField } from "../forms.js";
 import { href } from "../location.js";
-import { notice, table } from "../parts.js";
+import { notice } from "../parts.js";
+import { table } from "../table.js";
 import { count, counted, sum, ZONE } from "../text.js";
 import { absolute } from "../times.js";
 import { h } from "../vendor/preact.js";

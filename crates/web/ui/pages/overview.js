@@ -3,38 +3,56 @@
 import { get, isRefusal } from "../api.js";
 import { Lines } from "../charts.js";
 import { adaptTo, remember, useGet, useLoaded } from "../load.js";
-import { badge, Command, card, empty, link, loaded, Page, prose, stats } from "../parts.js";
-import { bytes, count, counted, sum } from "../text.js";
+import { href } from "../location.js";
+import { badge, Command, card, empty, link, loaded, Page, stats } from "../parts.js";
+import { bytes, count, counted, estimate, sum } from "../text.js";
+import { useEffect } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 import { brokerTable } from "./cluster.js";
+import { causesOf, finding } from "./findings.js";
+import { describeGroups } from "./lags.js";
 import { CreateTopic } from "./topic-actions.js";
 
 /** Each of these queries asks every broker. */
 const SURVEY_MS = 10_000;
-/** Explaining a group costs several calls, so only so many are, those with members first. */
+/** Explaining a group asks every broker too, so only the groups that are furthest behind are. */
 const EXPLAINED_GROUPS = 20;
 
 /** @param {AbortSignal} signal */
 async function findStuck(signal) {
   const { data: all, notes } = await get("/groups", {}, signal);
   adaptTo(all.length);
-  // Among very many, those without members are as a rule left over.
-  const likely = all.filter((it) => it.members > 0 || all.length <= 10 * EXPLAINED_GROUPS);
-  const asked = likely.toSorted((a, b) => b.members - a.members).slice(0, EXPLAINED_GROUPS);
+  const described = [...(await describeGroups(all, signal)).values()];
+  described.sort((a, b) => (b.lag_seconds ?? 0) - (a.lag_seconds ?? 0) || b.lag - a.lag);
   const stuck = [];
   let explained = 0;
-  for (const { group } of asked) {
-    const answer = await get("/groups/{group}/explain", { group }, signal).catch(() => undefined);
-    const first = answer?.data.find((line) => line.progress === "stuck");
-    if (first) stuck.push({ group, explanation: first.explanation });
-    if (answer) explained += 1;
+  for (const group of described.slice(0, EXPLAINED_GROUPS)) {
+    const values = { group: group.group };
+    const answer = await get("/groups/{group}/explain", values, signal).catch(() => undefined);
+    if (!answer) continue;
+    explained += 1;
+    const [worst] = causesOf(answer.data, group);
+    if (worst?.line.progress === "stuck") stuck.push({ group, line: worst.line });
   }
-  return { data: { stuck, explained, groups: all.length }, notes };
+  return { data: { stuck, explained, measured: described.length, total: all.length }, notes };
 }
 
-/** @param {Children} state @param {Children} subject @param {string} explanation */
-export const finding = (state, subject, explanation) =>
-  h("li", null, state, h("div", null, h("b", null, subject), h("p", null, prose(explanation))));
+/** @param {Awaited<ReturnType<typeof findStuck>>["data"]} survey */
+function groupFindings({ stuck, explained, measured, total }) {
+  const found = stuck.map(({ group, line }) => {
+    const lag = estimate(group.lag, group.lag_accuracy);
+    const where = line.partition === null ? "" : `in ${line.topic}/${line.partition}, `;
+    const subject = ["Group ", link(["groups", group.group]), ` has a lag of ${lag}`];
+    return finding(badge("stuck"), subject, where + line.explanation);
+  });
+  const coverage =
+    `the console measured the lag of ${count(measured)} of ${counted(total, "group")}, and ` +
+    `diagnosed the ${count(explained)} furthest behind`;
+  const rest =
+    explained < total &&
+    finding(badge("partial"), link(["groups"], "Other groups may be stuck"), coverage);
+  return h("ul", { class: "findings" }, found, rest);
+}
 
 function Attention() {
   const health = useGet("/cluster/health", {}, SURVEY_MS);
@@ -43,18 +61,10 @@ function Attention() {
     const found = findings.map(({ state, broker, reason, message }) =>
       finding(badge(state), broker === null ? reason : `${reason} on broker ${broker}`, message),
     );
-    const fine = finding(badge("ok"), "The cluster is healthy", "no broker reports a problem");
+    const fine = finding(badge("ok"), "The brokers are healthy", "no broker reports a problem");
     return h("ul", { class: "findings" }, found.length > 0 ? found : fine);
   });
-  const stuck = loaded(groups, ({ stuck, explained, groups }) => {
-    const found = stuck.map(({ group, explanation }) =>
-      finding(badge("stuck"), ["Group ", link(["groups", group])], explanation),
-    );
-    const rest = `${count(explained)} of ${counted(groups, "group")} were looked at`;
-    const note =
-      explained < groups && finding(badge("sample"), link(["groups"], "All groups"), rest);
-    return h("ul", { class: "findings" }, found, note);
-  });
+  const stuck = loaded(groups, groupFindings);
   return card("Health", h(Command, { line: "highwater cluster health" }), findings, stuck);
 }
 
@@ -83,13 +93,18 @@ export function Overview() {
   const cluster = useGet("/cluster", {}, SURVEY_MS);
   const brokers = useGet("/cluster/brokers", {}, SURVEY_MS);
   adaptTo(cluster.data?.topics);
+  const isRefused = isRefusal(cluster.error);
+  useEffect(() => {
+    // A user who has not asked for the overview should not land on its refusal.
+    if (isRefused && !location.hash) location.replace(href(["topics"]));
+  }, [isRefused]);
   const firstSteps = empty(
     "Begin with a topic",
     h("p", null, "A topic keeps records in order. Create one, and then produce to it."),
     h(CreateTopic, null),
     h(Command, { line: "highwater topic create greetings" }),
   );
-  if (isRefusal(cluster.error)) {
+  if (isRefused) {
     const own = h("p", null, "See your ", link(["topics"]), " and your ", link(["groups"]), ".");
     return h(
       Page,

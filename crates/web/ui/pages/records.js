@@ -6,18 +6,8 @@ import { save, toCsv, toJson } from "../export.js";
 import { choice, field, submit } from "../forms.js";
 import { useGet } from "../load.js";
 import { href } from "../location.js";
-import {
-  badge,
-  button,
-  Command,
-  card,
-  cells,
-  empty,
-  frame,
-  link,
-  notice,
-  problem,
-} from "../parts.js";
+import { badge, button, Command, card, empty, link, notice, problem } from "../parts.js";
+import { cells, frame } from "../table.js";
 import { commandLine, count, counted, sentence, time, ZONE } from "../text.js";
 import { absolute } from "../times.js";
 import { useRef, useState } from "../vendor/hooks.js";

@@ -3,13 +3,13 @@
 import { registry } from "../api.js";
 import { Action } from "../dialog.js";
 import { choice, field, labelled, submit } from "../forms.js";
+import { directory } from "../lists.js";
 import { adaptTo, useGet } from "../load.js";
 import { href } from "../location.js";
 import {
   badge,
   Command,
   card,
-  directory,
   empty,
   link,
   loaded,
@@ -19,9 +19,9 @@ import {
   prose,
   scrolling,
   stats,
-  table,
   tabs,
 } from "../parts.js";
+import { table } from "../table.js";
 import { commandLine, counted } from "../text.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
@@ -174,7 +174,7 @@ function figures({ version, versions, id, format, compatibility, mode }) {
       version,
       `of ${counted(versions.filter((it) => !it.is_deleted).length, "version")}`,
     ],
-    ["Id", id, "what its records begin with"],
+    ["Id", id, "stored in each record"],
     ["Format", FORMATS[format], mode !== "READWRITE" && `the mode is ${mode}`],
     ["Compatibility", name, `${isTransitive ? "with all versions: " : ""}${LEVELS[level]}`],
   ]);
@@ -249,7 +249,7 @@ function Trial({ like }) {
       .then(verdict, problem)
       .then(setOutcome);
   return card(
-    "Would the registry take this?",
+    "Check compatibility",
     "nothing is stored",
     h(
       "form",

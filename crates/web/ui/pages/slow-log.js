@@ -1,8 +1,9 @@
 // The slowest operations of the last hour, each with its causes below it.
 
 import { Columns, meter } from "../charts.js";
+import { listing } from "../lists.js";
 import { useGet } from "../load.js";
-import { listing, table } from "../parts.js";
+import { table } from "../table.js";
 import { count, time } from "../text.js";
 import { h } from "../vendor/preact.js";
 

@@ -1,26 +1,16 @@
 // One topic: its records, partitions, keys, readers and configs.
 
 import { Columns, Lines, meter } from "../charts.js";
+import { listing } from "../lists.js";
 import { REFRESH_MS, SOON_MS, useGet } from "../load.js";
-import {
-  badge,
-  button,
-  Command,
-  card,
-  empty,
-  link,
-  loaded,
-  Page,
-  stats,
-  table,
-  tabs,
-} from "../parts.js";
+import { badge, button, Command, card, empty, link, loaded, Page, stats, tabs } from "../parts.js";
+import { table } from "../table.js";
 import { bytes, commandLine, count, counted, estimate, rate } from "../text.js";
 import { useRef } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { moveTable } from "./cluster.js";
 import { configTable, isUnlimited, readableConfig } from "./configs.js";
-import { groupTable } from "./groups.js";
+import { GroupTable } from "./groups.js";
 import { Produce } from "./produce.js";
 import { content } from "./record.js";
 import { Records } from "./records.js";
@@ -114,8 +104,8 @@ function Partitions({ topic, query }) {
   /** @param {Schemas["Partition"]} it */
   const replicas = (it) =>
     it.replicas.map((id) => {
-      if (id === it.leader) return badge(`${id} leads`, "good");
-      return it.in_sync.includes(id) ? badge(`${id}`) : badge(`${id} behind`, "warning");
+      if (id === it.leader) return badge(`${id} (leader)`, "good");
+      return it.in_sync.includes(id) ? badge(`${id}`) : badge(`${id} (out of sync)`, "warning");
     });
   /** @type {Column<Schemas["Partition"]>[]} */
   const columns = [
@@ -126,10 +116,15 @@ function Partitions({ topic, query }) {
     { title: "Replicas", cell: replicas },
     { title: "Start", kind: "number wide", cell: (it) => count(it.log_start_offset) },
     { title: "End", kind: "number", cell: (it) => count(it.high_watermark) },
-    { title: "Offsets held", kind: "wide", cell: (it) => meter(held(it) / most) },
-    { title: "Size", kind: "number", cell: (it) => bytes(it.log_bytes) },
+    { title: "Relative length", kind: "wide", cell: (it) => meter(held(it) / most) },
+    {
+      title: "Size",
+      kind: "number",
+      sortBy: (it) => it.log_bytes,
+      cell: (it) => bytes(it.log_bytes),
+    },
     { title: "Rate", kind: "number", cell: (it) => rate(perSecond(it)) },
-    { title: "Remark", kind: "grow", cell: remark },
+    { title: "Note", kind: "grow", cell: remark },
   ];
   return h(
     Fragment,
@@ -167,7 +162,7 @@ function Keys({ name }) {
       { title: "Records", kind: "number", cell: (it) => count(it.records) },
       { title: "Share", kind: "number", cell: (it) => percent(it.records) },
       {
-        title: "Compared",
+        title: "Relative count",
         kind: "wide",
         cell: (it) => meter(it.records / (keys[0]?.records ?? 1)),
       },
@@ -202,11 +197,8 @@ function Readers({ name }) {
     "No group has committed offsets or queues here",
     h(Command, { line: commandLine("highwater", "consume", name, "-g", "readers") }),
   );
-  return card(
-    "Groups",
-    null,
-    loaded(readers, (all) => (all.length > 0 ? groupTable(all) : none)),
-  );
+  const words = { title: "Groups", noun: "group", none };
+  return listing(readers, words, (groups) => h(GroupTable, { groups, topic: name }));
 }
 
 /** @param {Shown} props */

@@ -1,8 +1,10 @@
 // The list of topics. Names come first; figures are asked for the rows in view only.
 
 import { staleClass } from "../freshness.js";
+import { directory } from "../lists.js";
 import { adaptTo, rates, remember, SOON_MS, useGet } from "../load.js";
-import { badge, cells, directory, empty, link, Page, table } from "../parts.js";
+import { badge, empty, link, Page } from "../parts.js";
+import { cells, table } from "../table.js";
 import { bytes, count, estimate, rate, sum } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { CreateTopic } from "./topic-actions.js";
@@ -29,13 +31,28 @@ export function condition({ partitions, moves }) {
 
 /** @type {Column<Schemas["ListedTopic"] & {query?: Loaded<Schemas["Topic"]>}>[]} */
 const COLUMNS = [
-  { title: "Topic", kind: "grow", cell: (it) => link(["topics", it.topic]) },
+  {
+    title: "Topic",
+    kind: "grow",
+    sortBy: (it) => it.topic,
+    cell: (it) => link(["topics", it.topic]),
+  },
   {
     title: "State",
     cell: ({ query }) => (query?.error ? badge("unknown") : query?.data && condition(query.data)),
   },
-  { title: "Partitions", kind: "number wide", cell: (it) => count(it.partitions) },
-  { title: "Replicas", kind: "number wide", cell: (it) => it.replicas },
+  {
+    title: "Partitions",
+    kind: "number wide",
+    sortBy: (it) => it.partitions,
+    cell: (it) => count(it.partitions),
+  },
+  {
+    title: "Replicas",
+    kind: "number wide",
+    sortBy: (it) => it.replicas,
+    cell: (it) => it.replicas,
+  },
   {
     title: "Records",
     kind: "number",

@@ -2,8 +2,10 @@
 
 import { get } from "../api.js";
 import { Action } from "../dialog.js";
+import { listing } from "../lists.js";
 import { useGet } from "../load.js";
-import { badge, listing, notice, table } from "../parts.js";
+import { badge, notice } from "../parts.js";
+import { table } from "../table.js";
 import { duration, span } from "../text.js";
 import { h } from "../vendor/preact.js";
 
@@ -61,12 +63,14 @@ export function Transactions() {
     {
       title: "Partitions",
       kind: "grow wide",
+      help: "In these partitions, consumers of committed records wait until the transaction ends.",
       cell: (it) => it.partitions.map((at) => `${at.topic}/${at.partition}`).join(", "),
     },
     { title: "Action", cell: (it) => it.state === "open" && abortAction(it.owner, query.reload) },
   ];
   const words = {
     title: "Transactions",
+    noun: "transaction",
     line: "highwater transaction list",
     none: "No transaction is open",
   };
