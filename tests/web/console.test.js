@@ -98,7 +98,7 @@ test("each page shows real data, accessibly, on a phone and on a desk", async (t
     [
       "search",
       "topics/orders?field=ship_to.city%3DOslo&key=customer-1003",
-      /left to read|That is all/,
+      /more records to read|End of the list/,
     ],
     ["partitions", "topics/orders/partitions", "(leader)"],
     ["keys", "topics/orders/keys", "a sample: the newest"],
@@ -161,11 +161,16 @@ test("markup stays text, numbers stay exact, and an export holds no formula", as
   await isInert();
   await inspect(page, "markup");
   const exported = async (format) => {
-    const [download] = await Promise.all([page.waitForEvent("download"), press(format)]);
+    await press("Export");
+    await dialog().getByLabel("Format").selectOption(format);
+    const [download] = await Promise.all([
+      page.waitForEvent("download"),
+      press("Export", dialog()),
+    ]);
     return readFileSync(await download.path(), "utf8");
   };
   assert.equal(
-    await exported("JSON"),
+    await exported("JSON Lines"),
     distant(await cluster.cli("consume hostile -e --format json")),
   );
   assert.match(await exported("CSV"), /,9007199254740993,"'=1\+1",.*,"' @cmd",/s);
@@ -190,14 +195,14 @@ test("markup stays text, numbers stay exact, and an export holds no formula", as
   assert.deepEqual(page.faults, []);
 });
 
-test("Where and Until narrow the records, and a wrong condition shows its position", async () => {
+test("Where and To narrow the records, and a wrong condition shows its position", async () => {
   await cluster.create("sums", 1);
   const body = [5, 200, 7, 300, 400].map((total) => ({ value: { total } }));
   await cluster.api("POST /topics/sums/records", { body });
   const search = async (where, end, order) => {
     const form = await page.getByRole("search").elementHandle();
     await page.getByLabel("Where").fill(where);
-    await page.getByLabel("Until").fill(end);
+    await page.getByLabel("To", { exact: true }).fill(end);
     await page.getByLabel("Order").selectOption(order);
     await press("Search");
     // Each search replaces the form, and would discard what is typed into the old one.
@@ -212,8 +217,8 @@ test("Where and Until narrow the records, and a wrong condition shows its positi
   await shows(page, '{"total":400}');
   await search("total > 100", "", "Newest first");
   await showsOffsets(4, 3, 1);
-  await search("total > 100", "3", "Newest first");
-  await showsOffsets(4, 3);
+  await search("total > 100", "4", "Newest first");
+  await showsOffsets(3, 1);
   await search("total > 100", "4", "Oldest first");
   await showsOffsets(1, 3);
   await page.reload();

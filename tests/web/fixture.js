@@ -1,5 +1,6 @@
 // A cluster in UTC and a tab in Berlin, which all tests of a file share.
 
+import { readFileSync } from "node:fs";
 import { after, before } from "node:test";
 import { launch, openTab } from "./browser.js";
 import { Cluster, until } from "./cluster.js";
@@ -65,3 +66,15 @@ export const showsTexts = (locator, texts) =>
     const shown = await locator.allTextContents();
     return shown.join() === texts.join();
   });
+
+/** The lines of an export with the dialog's default choices, or with these. */
+export async function exported(...choices) {
+  await press("Export");
+  for (const text of choices) {
+    await dialog().locator("select", { hasText: text }).selectOption(text);
+  }
+  const [download] = await Promise.all([page.waitForEvent("download"), apply("Export")]);
+  return readFileSync(await download.path(), "utf8")
+    .trimEnd()
+    .split("\n");
+}

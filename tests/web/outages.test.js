@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect, shows } from "./browser.js";
-import { cluster, page, useConsole, visit } from "./fixture.js";
+import { until } from "./cluster.js";
+import { cluster, dialog, page, press, produce, useConsole, visit } from "./fixture.js";
 
 useConsole({ count: 3 });
 
@@ -32,6 +33,32 @@ test("a page turns grey and shows its age while its broker hangs, and recovers",
   await inspect(page, "stale");
   broker.kill("SIGCONT");
   await page.locator(".stale").first().waitFor({ state: "detached" });
+});
+
+test("records that arrive while a partition is offline are listed when it is back", async () => {
+  await cluster.cli("cluster balance --pause");
+  await cluster.create("split", 2, { replicas: 1 });
+  await cluster.cli("cluster move split 0 --to 1 --wait");
+  await cluster.cli("cluster move split 1 --to 3 --wait");
+  await produce("split", 35, (n) => ({ partition: n % 2 }));
+  await cluster.kill(3);
+  await visit("topics/split");
+  await shows(page, "Partition 1 did not respond");
+  await shows(page, "Some partitions have not been read");
+  await inspect(page, "partition-offline");
+  await press("Export");
+  await press("Export", dialog());
+  await shows(dialog(), "Nothing was exported, because partition 1 did not respond");
+  await press("Cancel");
+
+  await produce("split", 5, () => ({ partition: 0 }));
+  await cluster.boot(3);
+  await until("all records", async () => {
+    // The first page may have been read just before the partition had a leader.
+    await page.evaluate(() => document.querySelector("footer button")?.click());
+    return (await page.locator("tr.pickable").count()) === 40;
+  });
+  await shows(page, "End of the list");
 });
 
 test("the overview does not stay healthy when all brokers are gone", async () => {

@@ -1,7 +1,6 @@
 // What the console shows is true, and an action does what its dialog says.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { inspect, shows } from "./browser.js";
 import { until } from "./cluster.js";
@@ -9,6 +8,7 @@ import {
   cluster,
   createMinutes,
   dialog,
+  exported,
   MINUTE_MS,
   NOON_UTC,
   page,
@@ -78,16 +78,13 @@ test("a search that is read to its end shows and exports every match", async () 
     route.continue({ url: route.request().url().replace("limit=50", "limit=700") }),
   );
   await visit("topics/flights?field=dest%3DSEA&order=oldest");
-  await shows(page, "An export has only the records shown");
+  await shows(page, "more records to read");
   await until("the end of the search", async () => {
-    await page.evaluate(() => document.querySelector(".card > footer button")?.click());
-    return page.locator("footer", { hasText: "That is all" }).count();
+    await page.evaluate(() => document.querySelector("footer button")?.click());
+    return page.locator("footer", { hasText: "End of the list" }).count();
   });
   await page.getByRole("heading", { name: "2,100 records" }).waitFor();
-  const [download] = await Promise.all([page.waitForEvent("download"), press("JSON")]);
-  const lines = readFileSync(await download.path(), "utf8")
-    .trim()
-    .split("\n");
+  const lines = await exported("Only the records shown");
   assert.equal(new Set(lines).size, 2100);
 });
 

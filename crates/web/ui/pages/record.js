@@ -1,8 +1,11 @@
 // One record, in a row and in full.
 
-import { button } from "../parts.js";
-import { indented, plain, time } from "../text.js";
+import { registry } from "../api.js";
+import { useLoaded } from "../load.js";
+import { button, link } from "../parts.js";
+import { indented, plain, time, ZONE } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { displayed } from "./display.js";
 import { Produce } from "./produce.js";
 
 /** Characters of a key or value in a row, and where a record is shown in full. */
@@ -24,26 +27,39 @@ export function content(value, most = ROW_CHARS) {
 export const highlighted = (json) =>
   indented(json)?.map(([text, kind]) => (kind ? h("span", { class: kind }, text) : text));
 
-/** @param {Schemas["Record"]} record */
-export function details(record) {
-  const value = typeof record.value === "string" ? highlighted(record.value) : undefined;
+/** The subjects and versions that have a schema, or else its id. @param {{id: string}} props */
+function SchemaLinks({ id }) {
+  const path = `schemas/${/^\d+$/.test(id) ? "ids" : "guids"}/${encodeURIComponent(id)}/versions`;
+  /** @type {{subject: string, version: number}[]} */
+  const versions = useLoaded(path, () => registry("GET", path), 0).data ?? [];
+  const links = versions.map(({ subject, version }) => [
+    link(["schemas", subject], `${subject}, version ${version}`, { version: String(version) }),
+    " ",
+  ]);
+  return h("p", null, links, `(id ${id})`);
+}
+
+/** @param {Schemas["Record"]} record @param {import("./display.js").Displays} displays */
+export function details(record, displays) {
+  const value = displayed(record, "value", displays);
+  const json = typeof value === "string" ? highlighted(value) : undefined;
   /** @param {Children} name @param {Children} shown */
   const fact = (name, shown) => [h("dt", null, name), h("dd", null, shown)];
   return h(
     "div",
     { class: "record" },
-    h("pre", null, value ?? content(record.value, FULL_CHARS)),
+    h("pre", null, json ?? content(value, FULL_CHARS)),
     h(
       "div",
       null,
       h(
         "dl",
         null,
-        fact("Key", content(record.key, FULL_CHARS)),
-        record.key_schema && fact("Key decoded by the schema", record.key_schema),
-        record.value_schema && fact("Value decoded by the schema", record.value_schema),
+        fact("Key", content(displayed(record, "key", displays), FULL_CHARS)),
+        record.key_schema && fact("Key schema", h(SchemaLinks, { id: record.key_schema })),
+        record.value_schema && fact("Value schema", h(SchemaLinks, { id: record.value_schema })),
         record.value_message && fact("Protobuf message", record.value_message),
-        fact("Timestamp", `${time(record.timestamp)} (${record.timestamp})`),
+        fact("Timestamp", `${time(record.timestamp)} ${ZONE} (${record.timestamp})`),
         record.headers
           .slice(0, 200)
           .map((it) => fact(["Header ", it.key], content(it.value, 2000))),

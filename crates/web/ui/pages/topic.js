@@ -5,13 +5,14 @@ import { listing } from "../lists.js";
 import { REFRESH_MS, SOON_MS, useGet } from "../load.js";
 import { badge, button, Command, card, empty, link, loaded, Page, stats, tabs } from "../parts.js";
 import { table } from "../table.js";
-import { bytes, commandLine, count, counted, estimate, rate } from "../text.js";
+import { bytes, commandLine, count, counted, estimate, rate, sentence } from "../text.js";
 import { useRef } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
 import { moveTable } from "./cluster.js";
 import { configTable, isUnlimited, readableConfig } from "./configs.js";
 import { GroupTable } from "./groups.js";
 import { Produce } from "./produce.js";
+import { unavailableNote } from "./reading.js";
 import { content } from "./record.js";
 import { Records } from "./records.js";
 import { addPartitions, deleteTopic, trimTopic } from "./topic-actions.js";
@@ -172,9 +173,7 @@ function Keys({ name }) {
       `Partition ${busiest.partition} has ${percent(busiest.records)} of them, ` +
       `${skew.toFixed(1)} times an even share. They have ${counted(rest.distinct_keys, "key")}` +
       (rest.without_key > 0 ? `, and ${count(rest.without_key)} have none.` : ".") +
-      (rest.unavailable.length > 0
-        ? ` Partitions ${rest.unavailable.join(", ")} did not respond.`
-        : "");
+      (rest.unavailable.length > 0 ? ` ${sentence(unavailableNote(rest.unavailable))}` : "");
     return [
       card(
         `Skew in ${label} records`,
