@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { inspect, shows } from "./browser.js";
+import { inspect, NARROW, shows, WIDE } from "./browser.js";
 import { until } from "./cluster.js";
 import {
   apply,
@@ -13,6 +13,7 @@ import {
   press,
   preview,
   produce,
+  skipSeconds,
   useConsole,
   visit,
 } from "./fixture.js";
@@ -132,13 +133,14 @@ test("an abort says that the transaction was committed, and spares a later one",
   await cluster.create("ledger", 1);
   const commit = await openTransaction(t, cluster, "teller", "ledger");
   await visit("cluster/transactions");
-  await page.setViewportSize({ width: 360, height: 740 });
+  await page.setViewportSize(NARROW);
   const abort = await page.getByRole("button", { name: "Abort" }).boundingBox();
-  assert.ok(abort.x + abort.width <= 360);
-  await inspect(page, "transactions-open");
+  assert.ok(abort.x + abort.width <= NARROW.width);
+  await page.setViewportSize(WIDE);
   await press("Abort");
   await confirm("teller");
   await commit();
+  await skipSeconds(5);
   await shows(page, "No transaction is open");
   await press("Abort", dialog());
   await shows(dialog(), "the transaction is already committed");
@@ -160,7 +162,6 @@ test("a mistyped dead-letter topic gets the broker's warning", async () => {
   await changeConfig("errors.deadletterqueue.topic.name");
   await preview("Value", "jobs-daed");
   await shows(dialog(), 'Topic "jobs-daed" does not exist');
-  await inspect(page, "warning");
 });
 
 const note = (...fields) =>

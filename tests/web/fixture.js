@@ -20,6 +20,7 @@ export function useConsole(options) {
     browser = await launch();
     cluster = await Cluster.start({ count: 1, ...options });
     page = await openTab(browser, "Europe/Berlin");
+    await page.clock.install();
   });
   after(() => Promise.all([browser?.close(), cluster?.stop()]));
 }
@@ -30,6 +31,9 @@ export async function visit(place) {
   await page.getByText("No such page").waitFor();
   await page.goto(cluster.url(`/ui/#/${place}`));
 }
+
+/** Advances the tab's clock, which keeps running, to save the wait for a refresh. */
+export const skipSeconds = (seconds) => page.clock.fastForward(1000 * seconds);
 
 export const dialog = () => page.getByRole("dialog");
 

@@ -37,7 +37,6 @@ test("a stopped group comes first among many, with the partition that has its ba
   await visit("groups");
   await showsTexts(column("Groups", 1).first(), ["stopped"]);
   await showsTexts(column("Groups", 6).first(), ["70"]);
-  await inspect(page, "groups-by-lag");
   await page.getByRole("button", { name: "Group", exact: true }).press("Enter");
   await showsTexts(column("Groups", 1).nth(2), ["done-2"]);
   await press("Group");
@@ -53,7 +52,6 @@ test("the lag is shown for each topic, also among the readers of a topic", async
   await visit("groups/both");
   await showsTexts(column("Topics", 1), ["many", "few"]);
   await showsTexts(column("Topics", 2), ["40", "3"]);
-  await inspect(page, "lag-by-topic");
   await visit("topics/few/readers");
   await showsTexts(column("Groups", 6), ["3"]);
 });
@@ -85,11 +83,10 @@ async function rejectTwoJobs(group, topic) {
 test("dead letters that a queue keeps are counted, and the columns are explained", async () => {
   await rejectTwoJobs("mail", "mails");
   await visit("groups/mail");
-  await showsTexts(stat("Dead letters"), ["22 given up since the last reset"]);
+  await showsTexts(stat("Jobs given up"), ["2since the last reset"]);
   await shows(page, "The queues keep 2 dead letters");
   await page.getByText("What the columns mean").first().press("Enter");
   await shows(page, "Jobs that wait for an earlier job with the same key");
-  await inspect(page, "dead-letters-kept");
 });
 
 test("dead letters in a dead-letter topic are listed with their reasons", async () => {
@@ -102,6 +99,7 @@ test("dead letters in a dead-letter topic are listed with their reasons", async 
   );
   await visit("groups/print");
   await showsTexts(column("Dead letters", 2), ["exit status: 65", "exit status: 65"]);
+  await showsTexts(stat("Jobs given up"), ["2since the last reset"]);
   await inspect(page, "dead-letters-copied");
   await page.getByRole("link", { name: "prints/0@2" }).click();
   await showsTexts(page.locator(".opener"), ["2"]);

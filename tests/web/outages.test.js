@@ -4,7 +4,16 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect, shows } from "./browser.js";
 import { until } from "./cluster.js";
-import { cluster, dialog, page, press, produce, useConsole, visit } from "./fixture.js";
+import {
+  cluster,
+  dialog,
+  page,
+  press,
+  produce,
+  skipSeconds,
+  useConsole,
+  visit,
+} from "./fixture.js";
 
 useConsole({ count: 3 });
 
@@ -22,6 +31,9 @@ test("a page turns grey and shows its age while its broker hangs, and recovers",
   const broker = cluster.brokers.get(1).process;
   t.after(() => broker.kill("SIGCONT"));
   broker.kill("SIGSTOP");
+  // To the next refresh, and then until its answer is overdue.
+  await skipSeconds(5);
+  await skipSeconds(15);
   await shows(page, /Out of date: last updated \d+ (s|min) ago/);
   for (const figure of [
     status,
@@ -45,7 +57,6 @@ test("records that arrive while a partition is offline are listed when it is bac
   await visit("topics/split");
   await shows(page, "Partition 1 did not respond");
   await shows(page, "Some partitions have not been read");
-  await inspect(page, "partition-offline");
   await press("Export");
   await press("Export", dialog());
   await shows(dialog(), "Nothing was exported, because partition 1 did not respond");
@@ -66,8 +77,8 @@ test("the overview does not stay healthy when all brokers are gone", async () =>
   await shows(page, /^\d of 3/);
   await page.locator(".loading").first().waitFor({ state: "detached" });
   await Promise.all([1, 2, 3].map((id) => cluster.kill(id)));
+  await skipSeconds(10);
   await page.locator(".stale .stats").waitFor();
   await page.locator(".stale .findings").first().waitFor();
   await shows(page, "The broker does not respond");
-  await inspect(page, "all-gone");
 });

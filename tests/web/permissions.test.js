@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect, shows } from "./browser.js";
 import { PASSWORD } from "./cluster.js";
-import { cluster, page, press, showsTexts, useConsole, visit } from "./fixture.js";
+import { cluster, page, press, showsTexts, skipSeconds, useConsole, visit } from "./fixture.js";
 import { openTransaction } from "./transaction.js";
 
 useConsole({ logins: true });
@@ -31,8 +31,8 @@ test("a restricted user lands on the topics, and is told when the session ends",
   await page.waitForURL(/#\/topics$/);
   await shows(page, "only the topics that your ACLs allow you to describe");
   await cluster.cli("user block eve");
+  await skipSeconds(15);
   await shows(page, "Your session has ended");
-  await inspect(page, "session-ended");
 });
 
 test("a failed logout is an error, and can be repeated", async () => {
@@ -57,7 +57,6 @@ test("a monitoring user is told that ACLs may hide transactions", async (t) => {
   await logIn("monitor");
   await visit("cluster/transactions");
   await shows(page, "No transactions that you may see");
-  await inspect(page, "hidden-transactions");
   await logIn("admin");
   await visit("cluster/transactions");
   await shows(page, "teller");
@@ -79,7 +78,6 @@ test("each check of a permission asks the broker, and its headline has the cavea
     await press("Check");
     await shows(page, headline);
   }
-  await inspect(page, "check-denied");
 });
 
 test("ACLs are found by any column, and a literal name differs from a prefix", async () => {

@@ -44,7 +44,7 @@ test("From is the older end and To the newer end, in both orders", async () => {
   await showsOffsets(180);
 
   await visit("topics/minutes");
-  await press("Pick a date and time");
+  await press('Pick a time for "From"');
   await page.keyboard.press("Escape");
   const pickers = page.locator("[type=datetime-local]");
   await pickers.first().fill("2013-01-02T13:10");
@@ -55,7 +55,6 @@ test("From is the older end and To the newer end, in both orders", async () => {
   await page.getByLabel("Order").selectOption("Oldest first");
   await press("Search");
   await showsOffsets(10, 11, 12);
-  await inspect(page, "from-to");
   assert.deepEqual(
     (await exported()).map((line) => JSON.parse(line).offset),
     [10, 11, 12],
@@ -119,10 +118,11 @@ test("records behind an open transaction are reported, and appear when it commit
   const commit = await openTransaction(t, cluster, "teller", "held");
   await produce("held", 20);
   await visitLive("held");
-  await shows(page, /Newer records of held\/0 are not shown yet: .*"teller"/);
+  await shows(page, /Newer records of held\/0 cannot be read yet: .*"teller"/);
   await shows(page, "This list may be incomplete");
   await showsCount("5 records");
-  await inspect(page, "held-back");
+  assert.equal((await exported()).length, 5);
+  await shows(page.locator(".outcome"), "cannot be read yet");
   await commit();
   await showsCount("26 records");
 });

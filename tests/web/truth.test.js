@@ -15,6 +15,7 @@ import {
   press,
   preview,
   produce,
+  skipSeconds,
   useConsole,
   visit,
 } from "./fixture.js";
@@ -159,12 +160,9 @@ test("the preview of a lower retention counts from the append, not from timestam
 });
 
 test("the settings follow a change while they are open", async () => {
-  await page.clock.install();
   await visit("cluster/settings?search=compaction.bytes_per_second");
   await shows(page, "67108864");
   await cluster.cli("cluster config set compaction.bytes_per_second=1234567");
-  await until("the new value", async () => {
-    await page.clock.fastForward(15_000);
-    return page.getByText("1234567").count();
-  });
+  await skipSeconds(15);
+  await shows(page, "1234567");
 });

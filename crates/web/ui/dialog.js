@@ -71,11 +71,17 @@ export function Dialogs({ children }) {
   }, []);
   /** @param {Outcome} outcome */
   const onEnd = (outcome) => setLast({ outcome, hash: location.hash });
+  /** @param {Change} next */
+  const open = (next) => {
+    setLast(null);
+    // A dialog whose fields were slow to load must not replace one that was opened meanwhile.
+    setOpened((current) => current ?? next);
+  };
   const onClose = () => setOpened(null);
   const dismiss = button("Dismiss", () => setLast(null), "slight");
   return h(
     OpenDialog.Provider,
-    { value: setOpened },
+    { value: open },
     last && h("div", { class: "outcome" }, report(last.outcome), dismiss),
     children,
     opened && h(Dialog, { ...opened, onEnd, onClose }),
@@ -128,6 +134,10 @@ function Dialog({ title, verb, fields, onlyReads, onEnd, onClose, ...steps }) {
   // A request that was sent cannot be taken back, so the dialog stays until the change has ended.
   const isLocked = isBusy && isFinal && !onlyReads;
   const close = () => dialog.current?.close();
+  /** @param {Event} event */
+  const onCancel = (event) => {
+    if (isLocked) event.preventDefault();
+  };
 
   /** @param {Entered} values */
   const advance = async (values) => {
@@ -194,7 +204,7 @@ function Dialog({ title, verb, fields, onlyReads, onEnd, onClose, ...steps }) {
   const isBlocked = plan !== null && (!plan.apply || (confirm !== undefined && typed !== confirm));
   return h(
     "dialog",
-    { ref: dialog, onClose, closedby: isLocked ? "none" : "closerequest", "aria-label": title },
+    { ref: dialog, onClose, onCancel, "aria-label": title },
     h(
       "form",
       { onSubmit: submit(advance) },

@@ -99,8 +99,9 @@ async function readAll(search, { note, progress, signal }) {
 /**
  * @param {import("./pages/search.js").Search} search
  * @param {Schemas["Record"][]} shown The records on the page, oldest first.
+ * @param {string[]} obstacles Notes about records that no read returns.
  */
-export function exportAction(search, shown) {
+export function exportAction(search, shown, obstacles) {
   return h(Action, {
     title: "Export records",
     verb: "Export",
@@ -110,6 +111,7 @@ export function exportAction(search, shown) {
       choice("Format", "format", [JSON_LINES, CSV]),
     ],
     apply: async ({ scope, format }, step) => {
+      step.note(...obstacles);
       const records = scope === ALL ? await readAll(search, step) : shown;
       const name = `${search.filter.topic}.${format === CSV ? "csv" : "jsonl"}`;
       save(name, format === CSV ? toCsv(records) : toJson(records));

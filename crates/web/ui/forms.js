@@ -66,7 +66,7 @@ export function positionField(label, name, options) {
     h("input", { type: "datetime-local", tabIndex: -1, "aria-hidden": true, onInput }),
     h(
       "button",
-      { type: "button", class: "slight", "aria-label": "Pick a date and time", onClick },
+      { type: "button", class: "slight", title: `Pick a time for "${label}"`, onClick },
       h("svg", { viewBox: "0 0 20 20", "aria-hidden": true }, icon),
     ),
   );

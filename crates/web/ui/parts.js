@@ -40,7 +40,8 @@ export function Page({ title, section, status, actions, children }) {
       section && h("a", { class: "back", href: href([section.toLowerCase()]) }, section),
       h("h1", { ref: heading, tabIndex: -1 }, title),
       status,
-      h("div", { class: "actions" }, h(Updated, null), actions),
+      h(Updated, null),
+      h("div", { class: "actions" }, actions),
     ),
     children,
   );
@@ -130,7 +131,10 @@ function outOfDate({ at, error }) {
  */
 export function loaded(query, show) {
   const { data, error, notes, isStale } = query;
-  if (data === undefined) return error ? problem(error) : h("p", { class: "loading" }, "Loading…");
+  // Always a Fragment: if the type changed, Preact would mount the following siblings anew.
+  if (data === undefined) {
+    return h(Fragment, null, error ? problem(error) : h("p", { class: "loading" }, "Loading…"));
+  }
   return h(
     Fragment,
     null,

@@ -105,7 +105,7 @@ function Check({ query: { principal, operation = "read", resource = "topic", nam
     setRound(round + 1);
   };
   const tokenGroups = prose(
-    "this check ignores the groups in a user's token; to include them, use `--member-of` below",
+    "this check ignores the groups in a user's token; to include them, add `--member-of GROUP` to the command below",
   );
   const form = h(
     "form",

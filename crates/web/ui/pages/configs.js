@@ -91,8 +91,8 @@ export function configTable(owner, configs) {
     source === "topic" || source === "group" ? badge("set here", "good") : "default";
   /** @type {Column<Config>[]} */
   const columns = [
-    { title: "Name", kind: "mono name", cell: (it) => it.name },
-    { title: "Value", kind: "mono", cell: valueCell },
+    { title: "Name", kind: "mono breakable", cell: (it) => it.name },
+    { title: "Value", kind: "mono breakable", cell: valueCell },
     { title: "Source", kind: "wide", cell: sourceCell },
     {
       title: "Description",

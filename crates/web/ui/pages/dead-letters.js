@@ -10,7 +10,7 @@ import { content } from "./record.js";
 const SHOWN_COPIES = 100;
 
 /** @param {Schemas["Queue"][]} queues @param {"dead_letters" | "rejected" | "exhausted"} name */
-export const totalOf = (queues, name) => sum(queues.map(({ state }) => state?.[name] ?? 0));
+const totalOf = (queues, name) => sum(queues.map(({ state }) => state?.[name] ?? 0));
 
 /** The jobs given up since the last reset, wherever they are now. @param {Schemas["Queue"][]} queues */
 export const givenUp = (queues) => totalOf(queues, "rejected") + totalOf(queues, "exhausted");

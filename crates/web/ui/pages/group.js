@@ -6,7 +6,7 @@ import { badge, Command, card, link, loaded, Page, recordLink, stats } from "../
 import { table } from "../table.js";
 import { commandLine, count, counted, estimate, span } from "../text.js";
 import { h } from "../vendor/preact.js";
-import { givenUp, totalOf } from "./dead-letters.js";
+import { givenUp } from "./dead-letters.js";
 import { causesOf, finding } from "./findings.js";
 import { deleteGroup, resetOffsets } from "./group-actions.js";
 import { lagColumns } from "./lags.js";
@@ -114,11 +114,7 @@ export function Group({ name }) {
           ["Lag", estimate(group.lag, group.lag_accuracy), "records"],
           ["Members", count(group.members.length), group.assignor && `${group.assignor} assignor`],
           queues
-            ? [
-                "Dead letters",
-                count(totalOf(queues, "dead_letters")),
-                `${count(givenUp(queues))} given up since the last reset`,
-              ]
+            ? ["Jobs given up", count(givenUp(queues)), "since the last reset"]
             : [
                 "Partitions",
                 count(partitions.length),

@@ -6,6 +6,8 @@ import { estimate, span } from "../text.js";
 const MAX_GROUPS = 100;
 /** Browsers open six connections to a broker, and the rest of the page needs some. */
 const REQUESTS_AT_ONCE = 3;
+/** A group with an offline partition takes seconds, and many such groups must not block the rest. */
+const TIME_LIMIT_MS = 20_000;
 
 /**
  * Describes at most `MAX_GROUPS` groups, those with members first. Groups that fail are left out.
@@ -16,12 +18,14 @@ export async function describeGroups(groups, signal) {
   const queue = chosen.values();
   /** @type {Map<string, Schemas["Group"]>} */
   const described = new Map();
+  const deadline = AbortSignal.any([signal, AbortSignal.timeout(TIME_LIMIT_MS)]);
   const work = async () => {
     for (const { group } of queue) {
       try {
-        const { data } = await get("/groups/{group}", { group, no_configs: true }, signal);
+        const { data } = await get("/groups/{group}", { group, no_configs: true }, deadline);
         described.set(group, data);
       } catch (error) {
+        if (deadline.aborted) return;
         if (isNoResponse(error)) throw error;
       }
     }

@@ -65,7 +65,8 @@ function Attention() {
     return h("ul", { class: "findings" }, found.length > 0 ? found : fine);
   });
   const stuck = loaded(groups, groupFindings);
-  return card("Health", h(Command, { line: "highwater cluster health" }), findings, stuck);
+  const worstFirst = health.data?.findings.length === 0 ? [stuck, findings] : [findings, stuck];
+  return card("Health", h(Command, { line: "highwater cluster health" }), ...worstFirst);
 }
 
 function Traffic() {

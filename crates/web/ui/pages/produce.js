@@ -105,7 +105,7 @@ export function Produce({ topic, label, kind, like, onDone }) {
     ];
   };
   return h(Action, {
-    title: "Produce a record",
+    title: like ? "Send a record again" : `Produce to ${topic}`,
     verb: "Produce",
     label,
     kind,

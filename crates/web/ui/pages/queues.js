@@ -39,8 +39,16 @@ const STATES = [
     "Jobs that wait for a retry, their due time or an open transaction.",
   ),
   figure("blocked", "Blocked", "Jobs that wait for an earlier job with the same key."),
-  figure("dead", "Failed", "Jobs that were given up and are not stored as dead letters yet."),
-  figure("dead_letters", "Dead letters", "Jobs that were given up and are kept by the queue."),
+  figure(
+    "dead",
+    "Dead (pending)",
+    "Jobs that were given up and are not stored as dead letters yet.",
+  ),
+  figure(
+    "dead_letters",
+    "Dead (kept)",
+    "Dead letters that the queue keeps. Those in a dead-letter topic are not counted.",
+  ),
 ];
 
 const TOTALS = [

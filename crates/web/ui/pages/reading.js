@@ -22,9 +22,9 @@ const MAX_TAIL_NOTES = 10;
 export function usePages(values, round) {
   /**
    * @type {{records: Schemas["Record"][], last?: Schemas["Page"], notes: string[],
-   *   error?: Error, isBusy: boolean}}
+   *   error?: Error, isBusy: boolean, beganAt: number}}
    */
-  const fresh = { records: [], notes: [], isBusy: true };
+  const fresh = { records: [], notes: [], isBusy: true, beganAt: Date.now() };
   const [state, setState] = useState(fresh);
   const control = useRef(new AbortController());
   /** @param {typeof fresh} before */
@@ -34,6 +34,7 @@ export function usePages(values, round) {
     const next = { ...values, limit: PAGE_RECORDS, cursor: before.last?.cursor };
     const after = await get("/topics/{topic}/records", next, signal).then(
       ({ data, notes }) => ({
+        beganAt: before.beganAt,
         records: [...before.records, ...data.records],
         last: data,
         notes: [...new Set([...before.notes, ...notes])],
@@ -44,7 +45,7 @@ export function usePages(values, round) {
   };
   useEffect(() => {
     control.current = new AbortController();
-    if (round !== undefined) readAfter(fresh);
+    if (round !== undefined) readAfter({ ...fresh, beganAt: Date.now() });
     return () => control.current.abort();
   }, [round]);
   return { ...state, readOn: () => readAfter(state) };

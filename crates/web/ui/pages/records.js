@@ -5,7 +5,7 @@ import { Columns } from "../charts.js";
 import { staleClass } from "../freshness.js";
 import { useGet } from "../load.js";
 import { href } from "../location.js";
-import { Command, notice } from "../parts.js";
+import { Command } from "../parts.js";
 import { commandLine, count, counted, sum, time } from "../text.js";
 import { useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
@@ -25,7 +25,8 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
   const partitions = isCut ? [...Array(MAX_PARTITIONS).keys()].join() : asked.partitions;
   const { search, error = refused } = trySearch(topic, { ...asked, partitions });
   const values = search && readParameters(search, asked.order !== "oldest");
-  const obstacles = useObstacles(topic, partitions);
+  const cutNote = `only the first ${MAX_PARTITIONS} partitions are read; name others in "Partitions"`;
+  const obstacles = [...useOpenTransactions(topic, partitions), ...(isCut ? [cutNote] : [])];
   return h(
     Fragment,
     null,
@@ -35,8 +36,6 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
       h(SearchForm, { topic, asked, error, onRepeat }),
       h(Histogram, { topic, partitions, asked }),
     ),
-    isCut &&
-      notice("warning", `These are the first ${MAX_PARTITIONS} partitions. Name others above.`),
     search && [
       h(Results, {
         key: JSON.stringify([values, round]),
@@ -64,7 +63,7 @@ function trySearch(topic, asked) {
  * Notes about open transactions. A read ends before them, and does not say so itself.
  * @param {string} topic @param {string | undefined} partitions
  */
-function useObstacles(topic, partitions) {
+function useOpenTransactions(topic, partitions) {
   const lines = useGet("/topics/{topic}/explain", { topic }, EXPLAIN_MS).data ?? [];
   const wanted = partitions ? partitions.split(",").map(Number) : undefined;
   const held = lines.filter(
@@ -74,7 +73,7 @@ function useObstacles(topic, partitions) {
   const [first] = held;
   if (!first) return [];
   const where = held.map(({ partition }) => `${topic}/${partition}`).join(", ");
-  return [`newer records of ${where} are not shown yet: ${first.explanation}`];
+  return [`newer records of ${where} cannot be read yet: ${first.explanation}`];
 }
 
 /** @param {{topic: string, partitions?: string, asked: Record<string, string>}} props */

@@ -17,6 +17,7 @@ import { readParameters, SEARCH_FIELDS } from "./search.js";
 const idOf = (record) => `${record.partition}/${record.offset}`;
 
 /**
+ * `obstacles` are notes about records that no read returns.
  * @param {{search: import("./search.js").Search, asked: Record<string, string>, obstacles: string[],
  *   onRepeat: () => void, onRefused: (error: Error | undefined) => void}} props
  */
@@ -38,7 +39,7 @@ export function Results({ search, asked, obstacles, onRepeat, onRefused }) {
   const records = [...new Map(both.map((record) => [idOf(record), record])).values()];
   const hasOverflowed = live.received > live.records.length;
 
-  const error = pages.error ?? tail.error;
+  const { error } = pages;
   const refusal = error instanceof Failure && error.status === 400 ? error : undefined;
   useEffect(() => {
     onRefused(refusal);
@@ -55,13 +56,15 @@ export function Results({ search, asked, obstacles, onRepeat, onRefused }) {
       (isPaused || open
         ? [badge("paused"), button("Resume", resume)]
         : [liveBadge(tail), button("Pause", () => setPaused(true))]),
+    !canFollow && h("small", null, `Read at ${time(pages.beganAt).slice(11, 19)}`),
     displayChoice("Keys", "keys", asked.keys),
     displayChoice("Values", "values", asked.values),
-    exportAction(search, isBackward ? records.toReversed() : records),
+    exportAction(search, isBackward ? records.toReversed() : records, obstacles),
   ];
   const unavailable = pages.last?.unavailable ?? [];
   const missing = [...obstacles, ...live.notes];
   if (unavailable.length > 0) missing.push(unavailableNote(unavailable));
+  if (tail.error && !error) missing.push(`the live view is interrupted: ${tail.error.message}`);
   const displays = { key: asked.keys, value: asked.values };
   const gapAfter = hasOverflowed ? live.records.at(-1) : undefined;
   const isSearch = SEARCH_FIELDS.some((name) => asked[name]);
@@ -82,7 +85,7 @@ export function Results({ search, asked, obstacles, onRepeat, onRefused }) {
       : nothing(pages, search, isSearch || missing.length > 0),
     pages.last &&
       (records.length > 0 || isSearch || !pages.last.is_complete) &&
-      progress(pages, pages.last, hasOverflowed || missing.length > 0 || Boolean(tail.error)),
+      progress(pages, pages.last, hasOverflowed || missing.length > 0),
   );
 }
 
