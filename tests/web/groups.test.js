@@ -17,7 +17,7 @@ const column = (label, number) =>
   page.getByRole("group", { name: label, exact: true }).locator(`td:nth-child(${number})`);
 const stat = (name) => page.locator(".stats > div", { hasText: name }).locator("dd");
 
-test("a stopped group comes first among many, with the partition that has its backlog", async () => {
+test("a stopped group comes first among many, with its worst partition", async () => {
   await cluster.create("orders", 3);
   await produce("orders", 300, (n) => ({ partition: n % 3 }));
   for (let n = 0; n < 30; n += 1) await seek(`done-${n}`, "end", "orders");

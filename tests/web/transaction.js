@@ -42,7 +42,10 @@ function firstBatch(producerId, epoch) {
   return batch.toString("latin1");
 }
 
-/** Produces one record to partition 0 in a new transaction, and returns the function that commits it. */
+/**
+ * Produces one record to partition 0 in a new transaction, and returns the function that commits
+ * it.
+ */
 export async function openTransaction(t, cluster, id, topic) {
   const send = async (method, message) => {
     const headers = cluster.logins ? { authorization: basic("admin") } : {};

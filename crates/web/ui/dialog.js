@@ -19,7 +19,10 @@ import { createContext, h } from "./vendor/preact.js";
  * @property {AbortSignal} signal Aborts when the dialog closes.
  */
 
-/** Makes the change, and says in a sentence what was done. @typedef {(step: Step) => Promise<string>} Apply */
+/**
+ * Makes the change, and says in a sentence what was done.
+ * @typedef {(step: Step) => Promise<string>} Apply
+ */
 
 /**
  * @typedef {object} Plan

@@ -70,7 +70,7 @@ function switchTheme() {
 
 function LogOut() {
   const [error, setError] = useState(/** @type {Error | null} */ (null));
-  const failure = `you are still logged in, because the logout failed: ${error?.message}. Try again`;
+  const failure = `you are still logged in, because the logout failed: ${error?.message}`;
   return h(
     Fragment,
     null,

@@ -105,7 +105,8 @@ function Check({ query: { principal, operation = "read", resource = "topic", nam
     setRound(round + 1);
   };
   const tokenGroups = prose(
-    "this check ignores the groups in a user's token; to include them, add `--member-of GROUP` to the command below",
+    "this check ignores the groups in a user's token; to include them, add " +
+      "`--member-of GROUP` to the command below",
   );
   const form = h(
     "form",

@@ -14,7 +14,8 @@ import { h } from "../vendor/preact.js";
  * The topic or group that has the configs.
  * @typedef {object} Owner
  * @property {string} name
- * @property {(send: Send, body: Values) => Promise<{data: Partial<Schemas["ConfigChange"]>[]}>} alter
+ * @property {(send: Send, body: Values) => Promise<{data: Partial<Schemas["ConfigChange"]>[]}>}
+ *   alter
  * @property {() => void} reload
  */
 

@@ -12,10 +12,17 @@ const SHOWN_COPIES = 100;
 /** @param {Schemas["Queue"][]} queues @param {"dead_letters" | "rejected" | "exhausted"} name */
 const totalOf = (queues, name) => sum(queues.map(({ state }) => state?.[name] ?? 0));
 
-/** The jobs given up since the last reset, wherever they are now. @param {Schemas["Queue"][]} queues */
+/**
+ * The jobs given up since the last reset, wherever they are now.
+ * @param {Schemas["Queue"][]} queues
+ */
 export const givenUp = (queues) => totalOf(queues, "rejected") + totalOf(queues, "exhausted");
 
-/** What the broker has written about a copy. @param {Schemas["Record"]} copy @param {string} name */
+/**
+ * What the broker has written about a copy.
+ * @param {Schemas["Record"]} copy
+ * @param {string} name
+ */
 const detail = (copy, name) =>
   plain(copy.headers.findLast(({ key }) => key === `__dlq.errors.${name}`)?.value ?? null);
 
@@ -32,7 +39,10 @@ const COLUMNS = [
   { title: "Value", kind: "mono cut wide", cell: (it) => content(it.value) },
 ];
 
-/** The group's newest copies in its dead-letter topic. @param {{group: string, topic: string}} props */
+/**
+ * The group's newest copies in its dead-letter topic.
+ * @param {{group: string, topic: string}} props
+ */
 function Copies({ group, topic }) {
   const header = `__dlq.errors.group:${group}`;
   const values = { topic, header, backward: true, decode: true, limit: SHOWN_COPIES };

@@ -47,7 +47,10 @@ function columnsFor(topic) {
   ];
 }
 
-/** A group that was not described with the others. @param {{columns: Column<GroupRow>[], row: GroupRow}} props */
+/**
+ * A group that was not described with the others.
+ * @param {{columns: Column<GroupRow>[], row: GroupRow}} props
+ */
 function LateRow({ columns, row }) {
   const query = useGet("/groups/{group}", { group: row.group, no_configs: true }, LIST_MS);
   return h("tr", { class: staleClass(query) }, cells(columns, { ...row, described: query.data }));

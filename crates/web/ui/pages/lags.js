@@ -6,7 +6,9 @@ import { estimate, span } from "../text.js";
 const MAX_GROUPS = 100;
 /** Browsers open six connections to a broker, and the rest of the page needs some. */
 const REQUESTS_AT_ONCE = 3;
-/** A group with an offline partition takes seconds, and many such groups must not block the rest. */
+/**
+ * A group with an offline partition takes seconds, and many such groups must not block the rest.
+ */
 const TIME_LIMIT_MS = 20_000;
 
 /**
@@ -37,7 +39,8 @@ export async function describeGroups(groups, signal) {
 /**
  * The columns for the lag of a group, a topic or a partition. An unknown lag sorts below 0.
  * @template T
- * @param {(row: T) => {lag: number | null, lag_accuracy?: string, lag_seconds: number | null} | undefined} lagOf
+ * @param {(row: T) => {lag: number | null, lag_accuracy?: string, lag_seconds: number | null} |
+ *   undefined} lagOf
  * @returns {Column<T>[]}
  */
 export const lagColumns = (lagOf) => [

@@ -17,7 +17,8 @@ const MAX_TAIL_NOTES = 10;
  * Reads the first page, and further pages on request. Keeps all records and notes, because the list
  * and its export must not lack any.
  * @param {Values} values They must not change.
- * @param {string | undefined} round Reading starts over when it changes, and waits while it is undefined.
+ * @param {string | undefined} round Reading starts over when it changes, and waits while it is
+ *   undefined.
  */
 export function usePages(values, round) {
   /**

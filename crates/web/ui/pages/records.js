@@ -25,7 +25,7 @@ export function Records({ topic: { topic, partitions: all }, asked }) {
   const partitions = isCut ? [...Array(MAX_PARTITIONS).keys()].join() : asked.partitions;
   const { search, error = refused } = trySearch(topic, { ...asked, partitions });
   const values = search && readParameters(search, asked.order !== "oldest");
-  const cutNote = `only the first ${MAX_PARTITIONS} partitions are read; name others in "Partitions"`;
+  const cutNote = `only the first ${MAX_PARTITIONS} partitions are read; name others above`;
   const obstacles = [...useOpenTransactions(topic, partitions), ...(isCut ? [cutNote] : [])];
   return h(
     Fragment,

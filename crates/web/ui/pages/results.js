@@ -18,7 +18,8 @@ const idOf = (record) => `${record.partition}/${record.offset}`;
 
 /**
  * `obstacles` are notes about records that no read returns.
- * @param {{search: import("./search.js").Search, asked: Record<string, string>, obstacles: string[],
+ * @param {{search: import("./search.js").Search, asked: Record<string, string>, obstacles:
+ *   string[],
  *   onRepeat: () => void, onRefused: (error: Error | undefined) => void}} props
  */
 export function Results({ search, asked, obstacles, onRepeat, onRefused }) {
@@ -162,7 +163,8 @@ function progress({ isBusy, readOn }, last, mayLackRecords) {
 /**
  * @param {Schemas["Record"][]} records
  * @param {{open: string, setOpen: (id: string) => void, displays: import("./display.js").Displays,
- *   gapAfter?: Schemas["Record"]}} view `gapAfter` is the last row before records that are left out.
+ *   gapAfter?: Schemas["Record"]}} view `gapAfter` is the last row before records that are left
+ *   out.
  */
 function recordTable(records, { open, setOpen, displays, gapAfter }) {
   /** @param {Schemas["Record"]} record */

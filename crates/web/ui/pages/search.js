@@ -48,14 +48,19 @@ export function searchOf(topic, { text, where, key, field, header, partitions, f
   };
 }
 
-/** The API's `from` and `until` follow the direction of reading. @param {Search} search @param {boolean} backward */
+/**
+ * The API's `from` and `until` follow the direction of reading.
+ * @param {Search} search
+ * @param {boolean} backward
+ */
 export function readParameters({ filter, from, to }, backward) {
   if (backward) return { ...filter, from: to, until: from, backward };
   return { ...filter, from, until: to };
 }
 
 /**
- * Why a search was refused, in terms of the form. A wrong condition is shown with its position marked.
+ * Why a search was refused, in terms of the form. A wrong condition is shown with its position
+ * marked.
  * @param {Error} error @param {Record<string, string>} asked
  */
 function refusal(error, { where = "", order }) {
@@ -81,7 +86,8 @@ function refusal(error, { where = "", order }) {
 }
 
 /**
- * @param {{topic: string, asked: Record<string, string>, error?: Error, onRepeat: () => void}} props
+ * @param {{topic: string, asked: Record<string, string>, error?: Error, onRepeat: () => void}}
+ *   props
  *   `onRepeat` runs when the search in the address is submitted again.
  */
 export function SearchForm({ topic, asked, error, onRepeat }) {

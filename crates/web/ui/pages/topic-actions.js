@@ -128,7 +128,11 @@ export function trimTopic(described, reload) {
   });
 }
 
-/** Names the groups that read a topic. @param {string} topic @param {import("../dialog.js").Step} step */
+/**
+ * Names the groups that read a topic.
+ * @param {string} topic
+ * @param {import("../dialog.js").Step} step
+ */
 async function readersOf(topic, { note, signal }) {
   try {
     const { data, notes } = await get("/topics/{topic}/readers", { topic }, signal);

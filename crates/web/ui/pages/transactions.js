@@ -9,7 +9,10 @@ import { table } from "../table.js";
 import { duration, span } from "../text.js";
 import { h } from "../vendor/preact.js";
 
-/** The age of an owner's open transaction in milliseconds. Fails if there is none. @param {string} owner */
+/**
+ * The age of an owner's open transaction in milliseconds. Fails if there is none.
+ * @param {string} owner
+ */
 async function openAge(owner) {
   const { data } = await get("/transactions/{owner}", { owner });
   if (data.state !== "open") {
