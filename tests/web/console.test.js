@@ -98,14 +98,14 @@ test("each page shows real data, accessibly, on a phone and on a desk", async (t
     [
       "search",
       "topics/orders?field=ship_to.city%3DOslo&key=customer-1003",
-      /left to read|That is all/,
+      /more records to read|End of the list/,
     ],
-    ["partitions", "topics/orders/partitions", "leads"],
+    ["partitions", "topics/orders/partitions", "(leader)"],
     ["keys", "topics/orders/keys", "a sample: the newest"],
     ["readers", "topics/orders/readers", "shipping"],
     ["configs", "topics/payments/configs", "set here"],
     ["groups", "groups", /^\d+ min$/],
-    ["group", "groups/shipping", "orders/0 and 5 more"],
+    ["group", "groups/shipping", "and 5 more with this cause"],
     ["members", "groups/billing", "127.0.0.1"],
     ["subjects", "schemas", "JSON Schema"],
     ["schema", "schemas/payments-value", "upgrade consumers first"],
@@ -161,11 +161,16 @@ test("markup stays text, numbers stay exact, and an export holds no formula", as
   await isInert();
   await inspect(page, "markup");
   const exported = async (format) => {
-    const [download] = await Promise.all([page.waitForEvent("download"), press(format)]);
+    await press("Export");
+    await dialog().getByLabel("Format").selectOption(format);
+    const [download] = await Promise.all([
+      page.waitForEvent("download"),
+      press("Export", dialog()),
+    ]);
     return readFileSync(await download.path(), "utf8");
   };
   assert.equal(
-    await exported("JSON"),
+    await exported("JSON Lines"),
     distant(await cluster.cli("consume hostile -e --format json")),
   );
   assert.match(await exported("CSV"), /,9007199254740993,"'=1\+1",.*,"' @cmd",/s);
@@ -190,14 +195,14 @@ test("markup stays text, numbers stay exact, and an export holds no formula", as
   assert.deepEqual(page.faults, []);
 });
 
-test("Where and Until narrow the records, and a wrong condition shows its position", async () => {
+test("Where and To narrow the records, and a wrong condition shows its position", async () => {
   await cluster.create("sums", 1);
   const body = [5, 200, 7, 300, 400].map((total) => ({ value: { total } }));
   await cluster.api("POST /topics/sums/records", { body });
   const search = async (where, end, order) => {
     const form = await page.getByRole("search").elementHandle();
     await page.getByLabel("Where").fill(where);
-    await page.getByLabel("Until").fill(end);
+    await page.getByLabel("To", { exact: true }).fill(end);
     await page.getByLabel("Order").selectOption(order);
     await press("Search");
     // Each search replaces the form, and would discard what is typed into the old one.
@@ -212,8 +217,8 @@ test("Where and Until narrow the records, and a wrong condition shows its positi
   await shows(page, '{"total":400}');
   await search("total > 100", "", "Newest first");
   await showsOffsets(4, 3, 1);
-  await search("total > 100", "3", "Newest first");
-  await showsOffsets(4, 3);
+  await search("total > 100", "4", "Newest first");
+  await showsOffsets(3, 1);
   await search("total > 100", "4", "Oldest first");
   await showsOffsets(1, 3);
   await page.reload();
@@ -241,7 +246,7 @@ test("a schema is added, tried and compared, and its markup stays text", async (
   await page.getByRole("link", { name: "Try a change" }).click();
   await page.getByLabel("A new version").fill(schema({ name: "needed", type: "int" }));
   await press("Check");
-  await shows(page, "It is not compatible.");
+  await shows(page, "The schema is not compatible.");
   await inspect(page, "trial");
   await press("Add a version");
   await dialog()
@@ -305,25 +310,6 @@ test("a record that is sent again keeps its partition and the headers that are n
   assert.deepEqual(records[1].headers, JSON.parse(edit(JSON.stringify(headers))));
 });
 
-test("an abort spares a transaction that began after its dialog was opened", async (t) => {
-  const [open, aborts] = [{ owner: "pay", state: "open", age_ms: 90_000, partitions: [] }, []];
-  t.after(() => page.unrouteAll());
-  await page.route(/v1\/transactions/, (route) => {
-    if (route.request().method() === "POST") aborts.push(open.age_ms);
-    return route.fulfill({ json: [{ ...open, timeout_ms: 900_000 }] });
-  });
-  await visit("cluster/transactions");
-  await press("Abort");
-  await page.getByLabel("To confirm").fill("pay");
-  open.age_ms = 5;
-  await press("Abort", dialog());
-  await shows(page, "has begun another");
-  open.age_ms = 800_000;
-  await press("Abort", dialog());
-  await dialog().waitFor({ state: "detached" });
-  assert.deepEqual(aborts, [800_000]);
-});
-
 test("a share group shows its queues, what holds them up, and its configs", async () => {
   await cluster.create("mails", 1);
   await cluster.cli("produce mails", "hello\n");
@@ -347,14 +333,14 @@ test("a share group shows its queues, what holds them up, and its configs", asyn
 
 test("a change is previewed, and a loss must be confirmed by name", async () => {
   await visit("groups/shipping");
-  await press("Seek");
+  await press("Reset offsets");
   await page.getByLabel("Resume at").fill("start");
   await press("Preview");
   await dialog().getByText("orders/5").waitFor();
   await inspect(page, "seek");
   const committed = async () => (await cluster.api("GET /groups/shipping")).partitions[0].committed;
   assert.ok((await committed()) > 0);
-  await press("Seek", dialog());
+  await press("Reset offsets", dialog());
   await until("the seek", async () => (await committed()) === 0);
 
   await visit("topics/payments/configs");
@@ -368,7 +354,7 @@ test("a change is previewed, and a loss must be confirmed by name", async () => 
   await page.getByLabel("Value").fill("60d");
   await press("Preview");
   await press("Change", dialog());
-  await page.getByRole("cell", { name: "5184000000", exact: true }).waitFor();
+  await page.getByRole("cell", { name: "5184000000 60 days", exact: true }).waitFor();
 
   await press("Delete");
   await shows(page, "This deletes 4,000 records in 3 partitions");
@@ -492,7 +478,7 @@ test("a user logs in, sees what the rules allow, and logs out", async (t) => {
   for (const [file, place, text] of [
     ["check", "check?principal=ada&operation=write&resource=topic&name=orders", "no ACL allows it"],
     ["users", "users", "administrator"],
-    ["rules", "rules", MARKUP],
+    ["acls", "acls", MARKUP],
     ["quotas", "quotas", "10.0 MiB/s"],
   ]) {
     await tab.goto(secure.url(`/ui/#/access/${place}`));

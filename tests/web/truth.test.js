@@ -1,46 +1,26 @@
 // What the console shows is true, and an action does what its dialog says.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { after, before, test } from "node:test";
-import { inspect, launch, openTab, shows } from "./browser.js";
-import { Cluster, until } from "./cluster.js";
+import { test } from "node:test";
+import { inspect, shows } from "./browser.js";
+import { until } from "./cluster.js";
+import {
+  cluster,
+  createMinutes,
+  dialog,
+  exported,
+  MINUTE_MS,
+  NOON_UTC,
+  page,
+  press,
+  preview,
+  produce,
+  skipSeconds,
+  useConsole,
+  visit,
+} from "./fixture.js";
 
-const MINUTE_MS = 60_000;
-/** 13:00 in Berlin. */
-const NOON_UTC = Date.UTC(2013, 0, 2, 12);
-
-let cluster;
-let browser;
-let page;
-before(async () => {
-  // The broker and the browser are in different zones.
-  process.env.TZ = "UTC";
-  browser = await launch();
-  cluster = await Cluster.start({ count: 1 });
-  page = await openTab(browser, "Europe/Berlin");
-});
-after(() => Promise.all([browser?.close(), cluster?.stop()]));
-
-const visit = (place) => page.goto(cluster.url(`/ui/#/${place}`));
-const dialog = () => page.getByRole("dialog");
-const press = (name, within = page) =>
-  within.getByRole("button", { name, exact: true }).first().click();
-const produce = (topic, count, record) =>
-  cluster.api(`POST /topics/${topic}/records?keep_partitions`, {
-    body: Array.from({ length: count }, (_, n) => ({ value: `v${n}`, ...record(n) })),
-  });
-
-/** A topic with one record a minute, from noon in UTC on. */
-async function createMinutes(topic) {
-  await cluster.create(topic, 1);
-  await produce(topic, 180, (n) => ({ timestamp: NOON_UTC + n * MINUTE_MS }));
-}
-
-async function preview(label, text) {
-  await page.getByLabel(label).fill(text);
-  await press("Preview");
-}
+useConsole();
 
 test("a trim reads a time in the browser's zone, and its preview shows that time", async () => {
   await createMinutes("trimmed");
@@ -78,16 +58,15 @@ test("a search and a seek find a record by the time that the page shows for it",
   const shown = await firstRow.getByRole("cell").nth(2).textContent();
   assert.equal(shown, "2013-01-02 13:10:00.000");
 
-  await visit("schemas");
   await visit(`topics/sought?from=${encodeURIComponent(`@${shown}`)}&order=oldest`);
   assert.equal(await firstRow.locator(".opener").textContent(), "10");
   await inspect(page, "from-a-time");
 
   await visit("groups/replay");
-  await press("Seek");
+  await press("Reset offsets");
   await preview("Resume at", `@${shown}`);
   await shows(dialog(), `from ${shown} (Europe/Berlin) on`);
-  await press("Seek", dialog());
+  await press("Reset offsets", dialog());
   await dialog().waitFor({ state: "detached" });
   assert.equal((await cluster.api("GET /groups/replay")).partitions[0].committed, 10);
 });
@@ -100,16 +79,13 @@ test("a search that is read to its end shows and exports every match", async () 
     route.continue({ url: route.request().url().replace("limit=50", "limit=700") }),
   );
   await visit("topics/flights?field=dest%3DSEA&order=oldest");
-  await shows(page, "An export has only the records shown");
+  await shows(page, "more records to read");
   await until("the end of the search", async () => {
-    await page.evaluate(() => document.querySelector(".card > footer button")?.click());
-    return page.locator("footer", { hasText: "That is all" }).count();
+    await page.evaluate(() => document.querySelector("footer button")?.click());
+    return page.locator("footer", { hasText: "End of the list" }).count();
   });
   await page.getByRole("heading", { name: "2,100 records" }).waitFor();
-  const [download] = await Promise.all([page.waitForEvent("download"), press("JSON")]);
-  const lines = readFileSync(await download.path(), "utf8")
-    .trim()
-    .split("\n");
+  const lines = await exported("Only the records shown");
   assert.equal(new Set(lines).size, 2100);
 });
 
@@ -128,7 +104,7 @@ test("lag, advice and a seek cover the partitions in which a group has no commit
   await visit("groups/billing");
   await shows(page, "orders/2");
   await inspect(page, "uncommitted");
-  await press("Seek");
+  await press("Reset offsets");
   await preview("Resume at", "end");
   await shows(dialog(), "The group will skip 200 records");
   await press("Cancel");
@@ -181,4 +157,12 @@ test("the preview of a lower retention counts from the append, not from timestam
   await cluster.create("ahead", 1);
   await produce("ahead", 20, () => ({ timestamp: Date.now() + 50 * MINUTE_MS }));
   assert.equal(await lost("ahead", "5s"), 20);
+});
+
+test("the settings follow a change while they are open", async () => {
+  await visit("cluster/settings?search=compaction.bytes_per_second");
+  await shows(page, "67108864");
+  await cluster.cli("cluster config set compaction.bytes_per_second=1234567");
+  await skipSeconds(15);
+  await shows(page, "1234567");
 });

@@ -1,12 +1,11 @@
 // What pages are made of.
 
 import { Failure, isRefusal } from "./api.js";
-import { href, setQuery } from "./location.js";
-import { count, counted, sentence } from "./text.js";
+import { Age, Dated, Updated } from "./freshness.js";
+import { href } from "./location.js";
+import { sentence, withLocalTimes } from "./text.js";
 import { useEffect, useRef, useState } from "./vendor/hooks.js";
 import { Fragment, h } from "./vendor/preact.js";
-
-const PAGE_ROWS = 25;
 
 /** @type {Record<string, Tone>} */
 const TONES = {
@@ -41,6 +40,7 @@ export function Page({ title, section, status, actions, children }) {
       section && h("a", { class: "back", href: href([section.toLowerCase()]) }, section),
       h("h1", { ref: heading, tabIndex: -1 }, title),
       status,
+      h(Updated, null),
       h("div", { class: "actions" }, actions),
     ),
     children,
@@ -64,6 +64,16 @@ export const badge = (state, tone = TONES[state] ?? "plain") =>
 export const link = (parts, text = parts.at(-1), query = {}) =>
   h("a", { href: href(parts, query) }, text);
 
+/**
+ * Links to a record.
+ * @param {string} topic @param {number | string} partition @param {number | bigint | string} offset
+ * @param {string} [text]
+ */
+export function recordLink(topic, partition, offset, text = `${topic}/${partition}@${offset}`) {
+  const query = { partitions: `${partition}`, from: `${offset}`, order: "oldest" };
+  return link(["topics", topic], text, query);
+}
+
 /** @param {string} text @param {() => void} onClick @param {string} [kind] */
 export const button = (text, onClick, kind) =>
   h("button", { type: "button", class: kind, onClick }, text);
@@ -86,7 +96,9 @@ export const notice = (tone, ...content) =>
 export const prose = (text) =>
   sentence(text)
     .split(/`([^`]+)`|(?<=: )(highwater [^,;]+)/)
-    .map((piece, index) => piece && (index % 3 === 0 ? piece : h("code", null, piece)));
+    .map(
+      (piece, index) => piece && (index % 3 === 0 ? withLocalTimes(piece) : h("code", null, piece)),
+    );
 
 /** @param {Error} error */
 export function problem(error) {
@@ -98,19 +110,39 @@ export function problem(error) {
   );
 }
 
+/** Notes of the broker, if there are any. @param {string[]} notes */
+export const warnings = (notes) =>
+  notes.length > 0 && notice("warning", ...notes.map((note) => h("p", null, prose(note))));
+
+/** @param {Loaded<unknown>} query */
+function outOfDate({ at, error }) {
+  return h(
+    "div",
+    { class: "notice warning out-of-date", role: "status" },
+    h("b", null, "Out of date: last updated ", h(Age, { at }), " ago. "),
+    prose(error?.message ?? "the broker has not responded yet"),
+  );
+}
+
 /**
- * What a query has found, with what went wrong. The rest of the page does not wait for it.
+ * What a query has found, with its notes and its age. The rest of the page does not wait for it.
  * @template T
  * @param {Loaded<T>} query @param {(data: T) => Children} show
  */
-export const loaded = ({ data, error, notes }, show) =>
-  h(
+export function loaded(query, show) {
+  const { data, error, notes, isStale } = query;
+  // Always a Fragment: if the type changed, Preact would mount the following siblings anew.
+  if (data === undefined) {
+    return h(Fragment, null, error ? problem(error) : h("p", { class: "loading" }, "Loading…"));
+  }
+  return h(
     Fragment,
     null,
-    error && problem(error),
-    notes.length > 0 && notice("warning", ...notes.map((note) => h("p", null, prose(note)))),
-    data === undefined ? !error && h("p", { class: "loading" }, "Loading…") : show(data),
+    isStale && outOfDate(query),
+    warnings(notes),
+    h(Dated, { query }, show(data)),
   );
+}
 
 /** Says that there is nothing, and what to do next. @param {string} title @param {Children[]} next */
 export const empty = (title, ...next) =>
@@ -120,84 +152,19 @@ export const empty = (title, ...next) =>
 export const scrolling = (label, content) =>
   h("div", { class: "scrolling", role: "group", "aria-label": label, tabIndex: 0 }, content);
 
-/** @template T @param {Column<T>[]} columns @param {T} row */
-export const cells = (columns, row) =>
-  columns.map(({ cell, kind }) => h("td", { class: kind }, cell(row)));
-
-/**
- * @template T
- * @param {string} label @param {Column<T>[]} columns @param {Children} rows
- */
-export function frame(label, columns, rows) {
-  const titles = columns.map(({ title, kind }) => h("th", { class: kind, scope: "col" }, title));
-  const head = h("thead", null, h("tr", null, titles));
-  return scrolling(label, h("table", null, head, h("tbody", null, rows)));
-}
-
-/**
- * A table of any length, a page at a time.
- * @template T
- * @param {string} label @param {Column<T>[]} columns @param {T[]} rows
- * @param {(row: T) => Children} [draw] Makes a row, in place of the columns' cells.
- */
-export function table(label, columns, rows, draw = (row) => h("tr", null, cells(columns, row))) {
-  /** @param {number} start */
-  const page = (start) => frame(label, columns, rows.slice(start, start + PAGE_ROWS).map(draw));
-  return h(Paged, { key: label, total: rows.length, page });
-}
-
-/** @param {{total: number, page: (start: number) => Children}} props */
-function Paged({ total, page }) {
-  const [wanted, setStart] = useState(0);
-  const start = wanted < total ? wanted : 0;
-  const end = Math.min(start + PAGE_ROWS, total);
-  /** @param {string} text @param {number} to */
-  const turn = (text, to) =>
-    h(
-      "button",
-      { type: "button", disabled: to < 0 || to >= total, onClick: () => setStart(to) },
-      text,
-    );
-  return h(
-    Fragment,
-    null,
-    page(start),
-    total > PAGE_ROWS &&
-      h(
-        "footer",
-        null,
-        h("span", null, `${count(start + 1)}–${count(end)} of ${count(total)}`),
-        h("div", { class: "actions" }, turn("Previous", start - PAGE_ROWS), turn("Next", end)),
-      ),
-  );
-}
-
-/** A field that keeps its text in the address, as `search`. @param {string} label @param {string} text */
-export const search = (label, text) =>
-  h("input", {
-    type: "search",
-    placeholder: `${label}  ( / )`,
-    "aria-label": label,
-    defaultValue: text,
-    onInput: (event) => setQuery({ search: event.currentTarget.value }),
-  });
-
-/** @template T @param {T[]} rows @param {string} text @param {(row: T) => string} name */
-export const matching = (rows, text, name) =>
-  rows.filter((row) => name(row).toLowerCase().includes(text.toLowerCase()));
-
 /**
  * Links to the views below `parts`, and the view that is asked for; the first by default.
  * @param {string[]} parts @param {string | undefined} asked @param {Record<string, () => Children>} views
+ * @param {Record<string, string | undefined>} [query] What all the views share.
  */
-export function tabs(parts, asked, views) {
+export function tabs(parts, asked, views, query) {
   const slug = (/** @type {string} */ title) => title.toLowerCase().replaceAll(" ", "-");
   const titles = Object.keys(views);
   const shown = titles.find((title) => slug(title) === asked) ?? titles[0] ?? "";
   const links = titles.map((title) =>
     h(
       "a",
-      { href: href([...parts, slug(title)]), "aria-current": title === shown && "page" },
+      { href: href([...parts, slug(title)], query), "aria-current": title === shown && "page" },
       title,
     ),
   );
@@ -214,32 +181,4 @@ export function Command({ line }) {
     h("code", null, line),
     "clipboard" in navigator && button(copied === line ? "Copied" : "Copy", copy, "slight"),
   );
-}
-
-/**
- * A list in a card, with its command line.
- * @template T
- * @param {Loaded<T[]>} query
- * @param {{title: string, line: string, none: Children, aside?: Children}} words
- * @param {(rows: T[]) => Children} show
- */
-export function listing(query, { title, line, none, aside }, show) {
-  const nothing = typeof none === "string" ? empty(none) : none;
-  const list = loaded(query, (rows) => (rows.length > 0 ? show(rows) : nothing));
-  return h(Fragment, null, card(title, aside, list), h(Command, { line }));
-}
-
-/**
- * The same for things with names, which are counted and can be searched.
- * @template T
- * @param {Loaded<T[]>} query
- * @param {{noun: string, search: string, line: string, none: Children}} words
- * @param {(row: T) => string} name @param {(rows: T[]) => Children} show
- */
-export function directory(query, { noun, search: text, line, none }, name, show) {
-  const title = query.data ? counted(query.data.length, noun) : `All ${noun}s`;
-  return listing(query, { title, line, none, aside: search(`Find a ${noun}`, text) }, (all) => {
-    const found = matching(all, text, name);
-    return found.length > 0 ? show(found) : empty(`No ${noun} has that in its name`);
-  });
 }

@@ -28,12 +28,20 @@ interface Loaded<T> {
   notes: string[];
   /** When the data arrived. */
   at: number;
+  /** Whether the latest request failed or is overdue. */
+  isStale: boolean;
   reload(): void;
 }
 
 interface Column<T> {
   title: string;
   cell(row: T): Children;
-  /** Classes of its cells: `number`, `mono`, `grow`, `wide` (hidden on a phone). */
+  /** Classes of its cells, such as `number`, `mono`, `grow` or `wide` (hidden on a phone). */
   kind?: string;
+  /** Explains a title that is not obvious. */
+  help?: string;
+  /** Makes the column sortable. */
+  sortBy?(row: T): number | string;
+  /** Whether the table is sorted by this column at first. */
+  isFirstSort?: boolean;
 }

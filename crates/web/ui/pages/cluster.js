@@ -1,28 +1,15 @@
-// Brokers, moves, clients, transactions and settings.
+// Brokers, moves, clients and settings.
 
-import { change, get } from "../api.js";
 import { meter } from "../charts.js";
-import { Action } from "../forms.js";
+import { listing, matching, search } from "../lists.js";
 import { useGet } from "../load.js";
-import {
-  badge,
-  cells,
-  link,
-  listing,
-  loaded,
-  matching,
-  notice,
-  Page,
-  search,
-  stats,
-  table,
-  tabs,
-} from "../parts.js";
-import { bytes, count, span } from "../text.js";
-import { useRef } from "../vendor/hooks.js";
+import { badge, link, loaded, Page, stats, tabs } from "../parts.js";
+import { table } from "../table.js";
+import { bytes } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { Backup } from "./backup.js";
 import { SlowLog } from "./slow-log.js";
+import { Transactions } from "./transactions.js";
 
 /** @param {Schemas["Broker"][]} brokers */
 export function brokerTable(brokers) {
@@ -46,7 +33,7 @@ export function brokerTable(brokers) {
         cell: (it) => (it.controller ? "leader" : it.voter ? "voter" : "–"),
       },
       { title: "Stored", kind: "number", cell: (it) => bytes(it.log_bytes) },
-      { title: "Compared", kind: "wide", cell: (it) => meter((it.log_bytes ?? 0) / most) },
+      { title: "Relative size", kind: "wide", cell: (it) => meter((it.log_bytes ?? 0) / most) },
       { title: "Free", kind: "number wide", cell: (it) => bytes(it.free_bytes) },
     ],
     brokers,
@@ -57,9 +44,9 @@ export function brokerTable(brokers) {
 export function moveTable(moves) {
   /** @param {Schemas["Move"]} it */
   const progress = ({ cancelled, entries_copied: copied, entries }) => {
-    if (cancelled) return badge("being undone", "warning");
+    if (cancelled) return badge("cancelling", "warning");
     return entries && copied !== null
-      ? [meter(copied / entries), `${count(copied)} of ${count(entries)} entries`]
+      ? [meter(copied / entries), `${Math.floor((100 * copied) / entries)}%`]
       : "waiting";
   };
   return table(
@@ -93,81 +80,36 @@ function Clients() {
     names.map((name, at) => [at > 0 && ", ", link(["topics", name])]);
   /** @type {Column<Schemas["Client"]>[]} */
   const columns = [
-    { title: "Client", kind: "cut", cell: (it) => it.client_id || "–" },
+    {
+      title: "Client",
+      kind: "cut",
+      sortBy: (it) => it.client_id,
+      cell: (it) => it.client_id || "–",
+    },
     { title: "Address", kind: "mono wide", cell: (it) => it.address },
     { title: "Broker", kind: "number", cell: (it) => it.broker },
     { title: "Protocol", kind: "wide", cell: (it) => it.protocol },
-    { title: "In", kind: "number", cell: (it) => `${bytes(it.bytes_in_per_second)}/s` },
-    { title: "Out", kind: "number", cell: (it) => `${bytes(it.bytes_out_per_second)}/s` },
+    {
+      title: "In",
+      kind: "number",
+      sortBy: (it) => it.bytes_in_per_second,
+      cell: (it) => `${bytes(it.bytes_in_per_second)}/s`,
+    },
+    {
+      title: "Out",
+      kind: "number",
+      sortBy: (it) => it.bytes_out_per_second,
+      cell: (it) => `${bytes(it.bytes_out_per_second)}/s`,
+    },
     { title: "Produces to", kind: "cut", cell: (it) => topics(it.produces_to) },
     { title: "Consumes from", kind: "grow", cell: (it) => topics(it.consumes_from) },
   ];
   const words = {
-    title: "Connections, busiest first",
+    title: "Connections",
     line: "highwater cluster clients",
     none: "No client is connected",
   };
   return listing(useGet("/cluster/clients"), words, (rows) => table("Clients", columns, rows));
-}
-
-/** @param {{owner: string, onDone: () => void}} props */
-function Abort({ owner, onDone }) {
-  // That of the transaction which was shown: its owner may begin another meanwhile.
-  const shown = useRef({ age: 0, at: 0 });
-  const ageNow = async () => {
-    const { data } = await get("/transactions", {});
-    const found = data.find((it) => it.owner === owner && it.state === "open");
-    if (!found) throw new Error("that transaction has ended");
-    return found.age_ms ?? 0;
-  };
-  return h(Action, {
-    title: `Abort the transaction of ${owner}`,
-    verb: "Abort",
-    kind: "slight",
-    confirm: owner,
-    preview: async () => {
-      shown.current = { age: await ageNow(), at: performance.now() };
-      return notice("warning", "No reader of committed records will get what it has produced.");
-    },
-    apply: async () => {
-      const { age, at } = shown.current;
-      const waited = performance.now() - at;
-      if (age > 0 && (await ageNow()) < waited + age / 2) {
-        throw new Error("that transaction has ended, and its producer has begun another");
-      }
-      await change("post", "/transactions/{owner}/abort", { owner }).then(onDone);
-    },
-  });
-}
-
-function Transactions() {
-  const query = useGet("/transactions");
-  /** @param {Schemas["Transaction"]} it */
-  const abort = ({ owner, state }) =>
-    state === "open" && h(Abort, { key: owner, owner, onDone: query.reload });
-  const held = (/** @type {Schemas["Transaction"]} */ it) =>
-    it.partitions.map((at) => `${at.topic}/${at.partition}`).join(", ");
-  /** @type {Column<Schemas["Transaction"]>[]} */
-  const columns = [
-    { title: "Owner", kind: "wrap", cell: (it) => it.owner },
-    { title: "State", cell: (it) => badge(it.state) },
-    {
-      title: "Age",
-      kind: "number",
-      cell: (it) => span(it.age_ms === null ? null : it.age_ms / 1000),
-    },
-    { title: "Timeout", kind: "number wide", cell: (it) => span(it.timeout_ms / 1000) },
-    { title: "Holds back", kind: "grow", cell: held },
-    { title: "Action", cell: abort },
-  ];
-  const words = {
-    title: "Transactions",
-    line: "highwater transaction list",
-    none: "No transaction is open",
-  };
-  /** @param {Schemas["Transaction"]} it */
-  const row = (it) => h("tr", { key: it.owner }, cells(columns, it));
-  return listing(query, words, (rows) => table("Transactions", columns, rows, row));
 }
 
 /** @param {{text: string}} props */
@@ -188,7 +130,7 @@ function Settings({ text }) {
         { title: "Value", kind: "mono grow", cell: (it) => it.value },
         { title: "Source", cell: (it) => it.source },
         { title: "Brokers", kind: "wrap", cell: (it) => it.brokers.join(", ") },
-        { title: "A change acts", cell: (it) => (it.live ? "at once" : "at a restart") },
+        { title: "Changes apply", cell: (it) => (it.live ? "immediately" : "after a restart") },
       ],
       [...rows.values()].sort((a, b) => isDefault(a) - isDefault(b) || a.key.localeCompare(b.key)),
     );
@@ -199,7 +141,7 @@ function Settings({ text }) {
     none: "No broker responds",
   };
   return listing(
-    useGet("/cluster/config", { all: true }, 0),
+    useGet("/cluster/config", { all: true }, 15_000),
     { ...words, aside: search("Find a key", text) },
     show,
   );
@@ -214,7 +156,9 @@ export function Cluster({ tab, query }) {
     loaded({ ...cluster, notes: [] }, (it) =>
       stats([
         ["Brokers up", `${it.brokers_up} of ${it.brokers}`, `cluster ${it.cluster_id.slice(0, 8)}`],
-        ["Controller", it.controller === null ? "none" : `broker ${it.controller}`, "leads it"],
+        it.controller === null
+          ? ["Controller", "none", "no controller is elected"]
+          : ["Controller", `broker ${it.controller}`, "manages the cluster's metadata"],
         [
           "Balancing",
           it.balancing === null ? "–" : it.balancing ? "on" : "paused",

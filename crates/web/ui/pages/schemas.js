@@ -1,14 +1,15 @@
 // The schema registry: subjects, their versions and how they differ, and a trial of a new one.
 
-import { post } from "../api.js";
-import { Action, choice, field, labelled, submit } from "../forms.js";
+import { registry } from "../api.js";
+import { Action } from "../dialog.js";
+import { choice, field, labelled, submit } from "../forms.js";
+import { directory } from "../lists.js";
 import { adaptTo, useGet } from "../load.js";
 import { href } from "../location.js";
 import {
   badge,
   Command,
   card,
-  directory,
   empty,
   link,
   loaded,
@@ -18,9 +19,9 @@ import {
   prose,
   scrolling,
   stats,
-  table,
   tabs,
 } from "../parts.js";
+import { table } from "../table.js";
 import { commandLine, counted } from "../text.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
@@ -55,13 +56,19 @@ const editor = (label, defaultValue) =>
 /** @param {Version} like @param {string | undefined} schema */
 const successor = ({ format, references }, schema) => ({ schemaType: format, references, schema });
 
-/** What the registry says about a new version. @param {string} subject @param {Values} body */
-async function verdict(subject, body) {
+/** Why the registry would refuse a new version. @param {string} subject @param {Values} body */
+async function incompatibilities(subject, body) {
+  const path = `compatibility/${versionsOf(subject)}?verbose=true`;
   /** @type {{messages: string[]}} */
-  const { messages } = await post(`compatibility/${versionsOf(subject)}?verbose=true`, body);
-  if (messages.length === 0) return notice("good", "It is compatible.");
+  const { messages } = (await registry("POST", path, body)).data;
+  return messages;
+}
+
+/** @param {string[]} messages From `incompatibilities`. */
+function verdict(messages) {
+  if (messages.length === 0) return notice("good", "The schema is compatible.");
   const problems = messages.map((it) => h("p", null, prose(it)));
-  return notice("warning", h("strong", null, "It is not compatible."), ...problems);
+  return notice("warning", h("strong", null, "The schema is not compatible."), ...problems);
 }
 
 /** @param {{like?: Version}} props */
@@ -83,11 +90,15 @@ function Register({ like }) {
       !like && choice("Format", "format", Object.values(FORMATS)),
       editor("Schema", like?.schema),
     ],
-    preview: (entered) => verdict(...request(entered)),
-    apply: async (entered) => {
+    plan: async (entered) => {
       const [subject, body] = request(entered);
-      const { version } = await post(versionsOf(subject), body);
-      location.assign(href(["schemas", subject], { version: String(version) }));
+      const messages = await incompatibilities(subject, body);
+      const apply = async () => {
+        const { version } = (await registry("POST", versionsOf(subject), body)).data;
+        location.assign(href(["schemas", subject], { version: String(version) }));
+        return `The schema is version ${version} of ${subject}.`;
+      };
+      return { preview: verdict(messages), apply: messages.length === 0 ? apply : undefined };
     },
   });
 }
@@ -124,8 +135,8 @@ export function Subjects({ query: { search = "" } }) {
 }
 
 /** @param {{name: string, tab?: string, query: Record<string, string>}} props */
-export function Subject({ name, tab, query: { version = "latest" } }) {
-  const named = `${name}:${version}`;
+export function Subject({ name, tab, query: asked }) {
+  const named = `${name}:${asked.version ?? "latest"}`;
   const query = useGet("/schemas/{subject}", { subject: named }, 30_000);
   const { data } = query;
   return h(
@@ -138,11 +149,16 @@ export function Subject({ name, tab, query: { version = "latest" } }) {
     },
     loaded(query, (shown) => [
       figures(shown),
-      tabs(["schemas", name], tab, {
-        Schema: () => h("div", { class: "beside" }, text(shown), history(shown, "schema")),
-        Changes: () => h("div", { class: "beside" }, changes(shown), history(shown, "changes")),
-        "Try a change": () => h(Trial, { key: shown.id, like: shown }),
-      }),
+      tabs(
+        ["schemas", name],
+        tab,
+        {
+          Schema: () => h("div", { class: "beside" }, text(shown), history(shown, "schema")),
+          Changes: () => h("div", { class: "beside" }, changes(shown), history(shown, "changes")),
+          "Try a change": () => h(Trial, { key: shown.id, like: shown }),
+        },
+        { version: asked.version },
+      ),
     ]),
     h(Command, { line: commandLine("highwater", "schema", "show", named) }),
   );
@@ -158,7 +174,7 @@ function figures({ version, versions, id, format, compatibility, mode }) {
       version,
       `of ${counted(versions.filter((it) => !it.is_deleted).length, "version")}`,
     ],
-    ["Id", id, "what its records begin with"],
+    ["Id", id, "stored in each record"],
     ["Format", FORMATS[format], mode !== "READWRITE" && `the mode is ${mode}`],
     ["Compatibility", name, `${isTransitive ? "with all versions: " : ""}${LEVELS[level]}`],
   ]);
@@ -229,9 +245,11 @@ function Trial({ like }) {
   const [outcome, setOutcome] = useState(/** @type {Children} */ (null));
   /** @param {Record<string, string>} entered */
   const check = ({ schema }) =>
-    verdict(like.subject, successor(like, schema)).catch(problem).then(setOutcome);
+    incompatibilities(like.subject, successor(like, schema))
+      .then(verdict, problem)
+      .then(setOutcome);
   return card(
-    "Would the registry take this?",
+    "Check compatibility",
     "nothing is stored",
     h(
       "form",

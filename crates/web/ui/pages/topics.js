@@ -1,12 +1,13 @@
 // The list of topics. Names come first; figures are asked for the rows in view only.
 
-import { change } from "../api.js";
-import { Action, check, field } from "../forms.js";
+import { staleClass } from "../freshness.js";
+import { directory } from "../lists.js";
 import { adaptTo, rates, remember, SOON_MS, useGet } from "../load.js";
-import { href } from "../location.js";
-import { badge, cells, directory, empty, link, Page, table } from "../parts.js";
+import { badge, empty, link, Page } from "../parts.js";
+import { cells, table } from "../table.js";
 import { bytes, count, estimate, rate, sum } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { CreateTopic } from "./topic-actions.js";
 
 /** @param {Schemas["Topic"]} topic */
 export const size = (topic) => sum(topic.partitions.map((it) => it.log_bytes));
@@ -30,13 +31,28 @@ export function condition({ partitions, moves }) {
 
 /** @type {Column<Schemas["ListedTopic"] & {query?: Loaded<Schemas["Topic"]>}>[]} */
 const COLUMNS = [
-  { title: "Topic", kind: "grow", cell: (it) => link(["topics", it.topic]) },
+  {
+    title: "Topic",
+    kind: "grow",
+    sortBy: (it) => it.topic,
+    cell: (it) => link(["topics", it.topic]),
+  },
   {
     title: "State",
     cell: ({ query }) => (query?.error ? badge("unknown") : query?.data && condition(query.data)),
   },
-  { title: "Partitions", kind: "number wide", cell: (it) => count(it.partitions) },
-  { title: "Replicas", kind: "number wide", cell: (it) => it.replicas },
+  {
+    title: "Partitions",
+    kind: "number wide",
+    sortBy: (it) => it.partitions,
+    cell: (it) => count(it.partitions),
+  },
+  {
+    title: "Replicas",
+    kind: "number wide",
+    sortBy: (it) => it.replicas,
+    cell: (it) => it.replicas,
+  },
   {
     title: "Records",
     kind: "number",
@@ -57,37 +73,7 @@ const COLUMNS = [
 /** @param {{listed: Schemas["ListedTopic"]}} props */
 function Row({ listed }) {
   const query = useGet("/topics/{topic}", { topic: listed.topic }, 10_000, SOON_MS);
-  return h("tr", null, cells(COLUMNS, { ...listed, query }));
-}
-
-export function CreateTopic() {
-  const number = /** @type {const} */ ({
-    type: "number",
-    min: 1,
-    placeholder: "the broker's default",
-  });
-  return h(Action, {
-    title: "Create a topic",
-    verb: "Create",
-    label: "Create a topic",
-    kind: "primary",
-    fields: [
-      field("Name", "topic", { required: true, hint: "Letters, digits, . _ and -" }),
-      field("Partitions", "partitions", number),
-      field("Replicas", "replicas", number),
-      field("Retention", "retention", {
-        placeholder: "the broker's default",
-        hint: "Such as 7d or 12h",
-      }),
-      check("Compact: keep the last record of each key", "compact"),
-    ],
-    apply: async ({ topic = "", partitions, replicas, retention, compact }) => {
-      const counts = { partitions: partitions || null, replicas: replicas || null };
-      const config = retention ? { "retention.ms": retention } : null;
-      await change("post", "/topics", {}, { topic, ...counts, config, compact: Boolean(compact) });
-      location.assign(href(["topics", topic]));
-    },
-  });
+  return h("tr", { class: staleClass(query) }, cells(COLUMNS, { ...listed, query }));
 }
 
 /** @param {{query: Record<string, string>}} props */
