@@ -30,6 +30,7 @@ test("a stopped group comes first among many, with its worst partition", async (
     /stopped has a lag of 70In orders\/2, .* 70 records are left/,
   );
   await shows(page, "measured the lag of 31 of 31 groups, and diagnosed the 20 furthest behind");
+  assert.equal(await page.locator(".findings li", { hasText: "Group done-" }).count(), 0);
   await visit("groups/stopped");
   await shows(page, "orders/2 (and 2 more with this cause)");
   await showsTexts(column("Partitions", 2), ["70", "0", "0"]);

@@ -168,7 +168,8 @@ causes! {
     /// A member subscribes with a regular expression that matches no topic.
     RegexMatchesNothing = "regex_matches_nothing", Stuck,
         "Correct the expression, unless you expect a matching topic later.";
-    /// The group has no members.
+    /// The group has no members. In a partition in which it has nothing left to read, the progress
+    /// is `waiting`.
     NoMember = "no_member", Stuck,
         "Start the program that uses the group, unless it assigns partitions itself, as Flink \
          does. Do not run `consume -g` with this group, because that commits records that the \
@@ -319,6 +320,8 @@ pub(crate) struct Verdict {
     pub(crate) cause: Cause,
     /// The same as a sentence, with what can be done.
     pub(crate) explanation: String,
+    /// Usually that of the cause.
+    pub(crate) progress: Progress,
 }
 
 impl Verdict {
@@ -326,6 +329,16 @@ impl Verdict {
         Self {
             cause,
             explanation: explanation.into(),
+            progress: cause.progress(),
         }
+    }
+
+    /// For a partition in which the group has nothing left to read. A job that has finished and
+    /// left its group needs no operator, but a member that was removed still does.
+    pub(crate) fn without_backlog(mut self) -> Self {
+        if self.cause == Cause::NoMember {
+            self.progress = Progress::Waiting;
+        }
+        self
     }
 }

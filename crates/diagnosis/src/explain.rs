@@ -149,13 +149,13 @@ fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) 
 /// The diagnosis if the group cannot be described; `None` if the error is enough.
 fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
     let verdict = match error.reason() {
-        Reason::GroupIdNotFound => Verdict {
-            cause: Cause::GroupUnknown,
-            explanation: format!(
+        Reason::GroupIdNotFound => Verdict::new(
+            Cause::GroupUnknown,
+            format!(
                 "group {group} does not exist: it never had members or commits, or it was deleted; \
                  check the name, or start the program that reads with this group"
             ),
-        },
+        ),
         Reason::CoordinatorNotAvailable | Reason::NotCoordinator => {
             no_coordinator(&error.to_string())
         }
@@ -165,11 +165,11 @@ fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
 }
 
 fn no_coordinator(why: &str) -> Verdict {
-    Verdict {
-        cause: Cause::CoordinatorUnavailable,
-        explanation: format!(
+    Verdict::new(
+        Cause::CoordinatorUnavailable,
+        format!(
             "members can neither join nor commit, and their committed offsets cannot be read: \
              {why}; restart the brokers that are down, see: highwater cluster health"
         ),
-    }
+    )
 }

@@ -155,7 +155,9 @@ pub(crate) fn without_members(
 
 /// Everything is `read`: what matters is whether more can come.
 pub(crate) fn at_end(read: String, of_partition: Verdict) -> Verdict {
-    let Verdict { cause, explanation } = of_partition;
+    let Verdict {
+        cause, explanation, ..
+    } = of_partition;
     if cause.stops_writers_only() {
         let why = format!("{read}, and nothing more comes: {explanation}");
         return Verdict::new(cause, why);
@@ -251,7 +253,12 @@ impl<'a> Case<'a> {
                 self.place.topic, self.place.partition, unread.start
             );
         }
-        without_members(self.group, &self.place, &self.lag_text(), &start)
+        let verdict = without_members(self.group, &self.place, &self.lag_text(), &start);
+        let is_in_range = committed.is_none_or(|offset| (held.start..=held.end).contains(&offset));
+        if is_in_range && held.lag(committed) == 0 {
+            return verdict.without_backlog();
+        }
+        verdict
     }
 
     /// A warning if the empty group was just committed to: a member would fence that program.

@@ -27,7 +27,7 @@ impl Line {
             topic: topic.map(str::to_owned),
             partition,
             member: None,
-            progress: verdict.cause.progress(),
+            progress: verdict.progress,
             cause: verdict.cause.name(),
             explanation: verdict.explanation,
         }
@@ -42,7 +42,7 @@ impl Line {
     pub(crate) fn of_queue(topic: &str, partition: u32, verdict: Verdict) -> Self {
         let progress = match verdict.cause {
             Cause::RecordsLost => Progress::Moving,
-            cause => cause.progress(),
+            _ => verdict.progress,
         };
         Self {
             progress,

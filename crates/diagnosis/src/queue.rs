@@ -38,9 +38,15 @@ pub(crate) fn explain(
     if state.obstacle != Some(QueueObstacle::DeadLetterBlocked)
         && let Some(verdict) = without_workers(group, partition, &left)
     {
+        if state.lag() == 0 {
+            return verdict.without_backlog();
+        }
         return verdict;
     }
-    if let Some(Verdict { cause, explanation }) = obstacle(&group.group, state, group.now_ms) {
+    if let Some(Verdict {
+        cause, explanation, ..
+    }) = obstacle(&group.group, state, group.now_ms)
+    {
         return Verdict::new(cause, format!("{left}; {explanation}"));
     }
     let is_held_back = match of_partition.cause {
