@@ -118,6 +118,20 @@ test("the previews of a reset and a deletion show what the broker knows", async 
   await shows(dialog(), "It is read by 1 group: reader");
 });
 
+test("a reset changes only the chosen partitions", async () => {
+  await cluster.create("split", 3);
+  await produce("split", 30, (n) => ({ partition: n % 3 }));
+  await cluster.cli("group seek picky --to start --topics split");
+  await visit("groups/picky");
+  await press("Reset offsets");
+  await dialog().getByLabel("Partitions").fill("0, 2");
+  await preview("Resume at", "end");
+  assert.match(await apply("Reset offsets"), /in 2 partitions, which skipped 20 records/);
+  const { partitions } = await cluster.api("GET /groups/picky");
+  const committed = partitions.map((it) => it.committed);
+  assert.deepEqual(committed, [10, 0, 10]);
+});
+
 test("the group of a streams app is neither reset nor deleted", async () => {
   for (const word of ["--feed", "--to-end"]) await once(cluster.example("iot", word), "exit");
   await visit("groups/iot");

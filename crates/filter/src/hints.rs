@@ -269,6 +269,9 @@ mod tests {
     #[test]
     fn hashes_are_pinned_because_index_files_hold_them() {
         let keys: [&[u8]; 4] = [b"ada", b"7", b"2026-01-01", b"\xff"];
-        assert_eq!(keys.map(key_hash), [1_763_525_731, 1_205_014_937, 3_154_223_469, 3_602_705_468]);
+        assert_eq!(
+            keys.map(key_hash),
+            [1_763_525_731, 1_205_014_937, 3_154_223_469, 3_602_705_468]
+        );
     }
 }

@@ -116,7 +116,8 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET groups/{group}/configs", NONE, run("group configs {group}")),
     route("GET groups/{group}/explain", &["commit_within"], run("group explain {group}")),
     route("POST groups/{group}/seek",
-        &["to", "topics", "queue", "dry_run"], run("group seek {group}")).without_controller(),
+        &["to", "topics", "partitions", "queue", "dry_run"],
+        run("group seek {group}")).without_controller(),
 
     route("GET cluster", NONE, run("cluster info")),
     route("GET cluster/health", NONE, run("cluster health")),

@@ -46,10 +46,13 @@ export function resetOffsets(described, reload) {
       field("Topics", "topics", {
         placeholder: `all with ${queues ? "queues" : "committed offsets"}`,
       }),
+      field("Partitions", "partitions", { placeholder: "all" }),
     ],
     plan: async (entered, { send }) => {
       const to = absolute(entered.to) ?? "";
-      const body = { to, topics: entered.topics?.replaceAll(" ", "") || null };
+      const topics = entered.topics?.replaceAll(" ", "") || null;
+      const partitions = entered.partitions?.replaceAll(" ", "") || null;
+      const body = { to, topics, partitions };
       const path = "/groups/{group}/seek";
       const { data } = await send("post", path, { group }, { ...body, dry_run: true });
       const skipped = skippedRecords(data);
@@ -65,9 +68,9 @@ export function resetOffsets(described, reload) {
         apply: async ({ send }) => {
           const { data } = await send("post", path, { group }, body);
           reload();
-          const partitions = counted(data.length, "partition");
+          const changed = counted(data.length, "partition");
           const skips = counted(skippedRecords(data), "record");
-          return `Reset the offsets of ${group} in ${partitions}, which skipped ${skips}.`;
+          return `Reset the offsets of ${group} in ${changed}, which skipped ${skips}.`;
         },
       };
     },

@@ -7,7 +7,7 @@ use clap::Args;
 use highwater_client::{Admin, Error, GroupKind, Isolation, Offset, OffsetCommit, TopicPartition};
 use highwater_proto::CollectTree as _;
 use highwater_streams_plan::progress;
-use highwater_terminal::{Table, counted};
+use highwater_terminal::{Table, counted, parse_partition};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -68,6 +68,11 @@ pub(crate) struct Options {
     /// topics in the file]
     #[arg(long, value_name = "LIST", value_delimiter = ',', add = topic_names::completer())]
     topics: Vec<String>,
+
+    /// Change only these partitions of each topic, separated by commas [default: all]
+    #[arg(short, long, value_name = "LIST", value_delimiter = ',', value_parser = parse_partition)]
+    #[arg(conflicts_with = "to_file")]
+    partitions: Vec<u32>,
 
     /// Create a share group if the group does not exist
     #[arg(long)]
@@ -257,7 +262,7 @@ async fn plan(
     Ok(plan)
 }
 
-/// Plans offsets for all partitions of the topics.
+/// Plans offsets for the chosen partitions of the topics.
 async fn plan_by_offset(
     admin: &Admin,
     what: &str,
@@ -273,7 +278,7 @@ async fn plan_by_offset(
     };
     let mut plan = Vec::new();
     for topic in topics {
-        for position in positions::find(admin, what, topic, &[], to).await? {
+        for position in positions::find(admin, what, topic, &options.partitions, to).await? {
             plan.push(Sought::new(topic, position, context));
         }
     }
