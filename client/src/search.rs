@@ -90,7 +90,7 @@ impl Search {
         self
     }
 
-    /// Only records with this key. For a key with a schema id, give its text or its JSON.
+    /// Only records with this key. For a key with a schema id, give its bytes, text or JSON.
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         let key = Bytes::copy_from_slice(key.as_ref());
         self.request.filter.get_or_insert_default().key = Some(key);

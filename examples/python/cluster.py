@@ -69,6 +69,7 @@ class Cluster:
         self.connections: dict[str, Broker] = {}
         self.brokers: dict[int, str] = {}  # address by broker id
         self.leaders: dict[tuple[str, int], int] = {}  # broker id by partition
+        self.topic_ids: dict[str, bytes] = {}  # by name
         self.coordinators: dict[str, str] = {}  # address by group
 
     def at(self, address: str) -> Broker:
@@ -88,6 +89,7 @@ class Cluster:
             answer = call(self.at(self.some_address()).cluster.GetMetadata, request).metadata
             self.brokers = {broker.broker_id: f"{broker.host}:{broker.port}" for broker in answer.brokers}
             for found in answer.topics:
+                self.topic_ids[topic] = found.topic_id
                 for partition in found.partitions:
                     place = (topic, partition.partition)
                     self.leaders.pop(place, None)

@@ -33,9 +33,13 @@ def main() -> None:
     cluster = Cluster(arguments.brokers.split(","))
     notes: dict[str, str] = {}  # by its text, the field that a note calls missing
     found_fields: set[str] = set()
-    for partition in range(cluster.refresh(arguments.topic)):
+    partitions = cluster.refresh(arguments.topic)
+    # With the id, the search fails if the topic is deleted, instead of continuing in a new topic of that name.
+    topic_id = cluster.topic_ids[arguments.topic]
+    for partition in range(partitions):
         request = search_pb2.SearchRequest(backward=arguments.backward)
         request.partition.topic = arguments.topic
+        request.partition.topic_id = topic_id
         request.partition.partition = partition
         request.filter.condition = arguments.condition
         for response in search(cluster, request):

@@ -199,6 +199,7 @@ async fn the_index_saves_reads_in_both_tiers_and_changes_no_result() {
     until("the index", is_indexed).await;
     assert!(check(&search().key("ada"), &ada).await < 6 * MIB);
     assert!(check(&search().condition("_key = 'bob'"), &bob).await < 4 * MIB);
+    assert!(check(&search().key(&encoded), &bob).await < 4 * MIB);
     assert!(check(&search().key(&encoded).without_decoding(), &bob).await < 4 * MIB);
     assert!(check(&search().condition("_timestamp < '2000-01-01'"), &[]).await < 2 * MIB);
 

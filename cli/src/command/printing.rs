@@ -29,6 +29,7 @@ pub(super) fn explain_reading(what: String, error: &highwater_client::Error) -> 
             )
             .remedy("later records can be read: add --skip-unreadable to skip such batches"),
         Reason::OffsetOutOfRange => failure.remedy(SKIP_DELETED),
+        Reason::Unsupported => failure.remedy("searches need version 0.2: upgrade the brokers"),
         _ => failure,
     }
 }

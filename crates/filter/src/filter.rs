@@ -128,6 +128,12 @@ impl Filter {
         self.conditions.is_empty()
     }
 
+    /// Whether the filter requires exactly these bytes as the key.
+    pub fn requires_key(&self, key: &[u8]) -> bool {
+        let mut conditions = self.conditions.iter();
+        conditions.any(|condition| matches!(condition, Condition::HasKey(wanted) if wanted == key))
+    }
+
     /// Whether a condition looks at this part, so that the part must be decoded.
     pub fn reads(&self, part: Part) -> bool {
         self.fields.is_read(part)

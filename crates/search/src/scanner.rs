@@ -258,7 +258,12 @@ impl Scanner {
         record: &Record,
         schemas: &dyn SchemaSource,
     ) -> Result<bool, StaleSchemas> {
-        let key = self.json(record, filter::Part::Key, schemas)?;
+        // A program may give the wanted key as its serializer has encoded it.
+        let is_wanted_as_stored = |key: &[u8]| self.filter.requires_key(key);
+        let mut key = None;
+        if !record.key.as_deref().is_some_and(is_wanted_as_stored) {
+            key = self.json(record, filter::Part::Key, schemas)?;
+        }
         let value = self.json(record, filter::Part::Value, schemas)?;
         self.response.scanned_records += 1;
         let passes = self.filter.passes(&filter::Record {
