@@ -31,6 +31,9 @@ pub struct Config {
     pub open_segments: usize,
     /// Bytes of files kept for reuse instead of being removed.
     pub pool_bytes: u64,
+    /// Whether a log may reuse the segment file of any other log. Otherwise it reuses only those of
+    /// its own topic, which is the parent of its directory, so no file holds two topics' records.
+    pub shares_segment_files: bool,
     /// The largest machine snapshot stored in the checkpoint itself; larger ones get a file of
     /// their own.
     pub inline_snapshot_bytes: u64,
@@ -51,6 +54,7 @@ impl Default for Config {
             head_bytes: 4 << 10,
             open_segments: 4096,
             pool_bytes: 1024 * MIB,
+            shares_segment_files: false,
             inline_snapshot_bytes: 4 << 10,
             max_payload_bytes: 64 * MIB,
         }

@@ -15,6 +15,7 @@ use crate::log::{Frontiers, LogShared, NextFile, NextFiles, Sealed};
 use crate::mutex::lock;
 use crate::poison::Poison;
 use crate::pool::Pool;
+use crate::purge::{Leftovers, UnsyncedRemovals};
 use crate::run_mark::RunMark;
 use crate::segment::{ActiveSegment, Generation, SealedSegment, SegmentFiles, SegmentSpec};
 use crate::slow_log::SlowLog;
@@ -32,6 +33,7 @@ pub(crate) struct Directory {
     pub(crate) identity: Arc<Mutex<Identity>>,
     pub(crate) files: Arc<SegmentFiles>,
     pub(crate) next_files: NextFiles,
+    pub(crate) unsynced_removals: Arc<UnsyncedRemovals>,
     pub(crate) pool: Arc<Pool>,
     pub(crate) journal: Journal,
     pub(crate) poison: Arc<Poison>,
@@ -43,6 +45,8 @@ pub(crate) struct Directory {
     pub(crate) registry: Mutex<Registry>,
     /// Whether a log has released data that no checkpoint has retired yet.
     pub(crate) has_leaving: AtomicBool,
+    /// Whether records were removed that no purge has begun with.
+    pub(crate) has_removals: AtomicBool,
     /// Whether a repair waits for a checkpoint that has not begun.
     pub(crate) wants_checkpoint: AtomicBool,
 }
@@ -60,6 +64,15 @@ pub(crate) struct Registry {
     pub(crate) deleted: Vec<Deleted>,
     /// Segments removed from their logs, each with the first checkpoint that omits it.
     pub(crate) retired: Vec<(u64, Sealed)>,
+}
+
+impl Registry {
+    /// The segments that the next one or two checkpoints will delete.
+    pub(crate) fn leaving_segments(&self) -> impl Iterator<Item = &Sealed> {
+        let retired = self.retired.iter().map(|(_, sealed)| sealed);
+        let deleted = self.deleted.iter().flat_map(|deleted| &deleted.segments);
+        retired.chain(deleted)
+    }
 }
 
 /// One log.
@@ -186,13 +199,13 @@ impl Directory {
         directory: &Path,
         generation: Generation,
         file_bytes: u64,
-    ) -> Result<()> {
-        if !self.files.has_pooled(file_bytes) {
+    ) -> Result<Leftovers> {
+        if !self.files.has_pooled(directory, file_bytes) {
             self.gauge.check(file_bytes)?;
         }
-        self.files.place(directory, generation, file_bytes)?;
+        let (_, leftovers) = self.files.place(directory, generation, file_bytes)?;
         self.gauge.granted();
-        Ok(())
+        Ok(leftovers)
     }
 
     /// A pooled file needs no new space. For a new file, pooled files are deleted as needed to keep
@@ -203,7 +216,7 @@ impl Directory {
         directory: &Path,
         spec: SegmentSpec,
     ) -> Result<ActiveSegment> {
-        if !self.files.has_pooled(spec.file_bytes) {
+        if !self.files.has_pooled(directory, spec.file_bytes) {
             while let Err(refused) = self.gauge.check(spec.file_bytes) {
                 if !self.give_back()? {
                     return Err(refused);
@@ -274,7 +287,8 @@ impl Directory {
     /// Gives back segments that were opened and not used.
     pub(crate) fn discard(&self, segments: impl Iterator<Item = SealedSegment>) {
         for segment in segments {
-            if let Err(error) = self.files.retire(segment) {
+            self.note_removal();
+            if let Err(error) = self.files.discard(segment) {
                 // The file is unreferenced, so the next start removes it.
                 tracing::warn!(%error, "an unused segment file could not be recycled");
             }
@@ -299,15 +313,8 @@ impl Directory {
     /// Bytes of the files that the next one or two checkpoints will delete.
     pub(crate) fn retired_bytes(&self) -> u64 {
         let registry = self.registry();
-        let deleted = registry
-            .deleted
-            .iter()
-            .flat_map(|deleted| &deleted.segments);
-        let retired = registry.retired.iter().map(|(_, sealed)| sealed);
-        retired
-            .chain(deleted)
-            .map(|sealed| sealed.segment.spec().file_bytes)
-            .sum()
+        let leaving = registry.leaving_segments();
+        leaving.map(|sealed| sealed.segment.spec().file_bytes).sum()
     }
 
     /// Call this before writing bytes that bypass the journal.
@@ -321,6 +328,12 @@ impl Directory {
     /// Records that the next checkpoints may be able to delete log data.
     pub(crate) fn note_leaving(&self) {
         self.has_leaving.store(true, Ordering::Release);
+    }
+
+    /// Records that records were removed, whose bytes a purge must take off the disk. Call it after
+    /// the removal.
+    pub(crate) fn note_removal(&self) {
+        self.has_removals.store(true, Ordering::Release);
     }
 
     /// Makes a checkpoint due, however little was written.

@@ -24,6 +24,7 @@ mod numbered;
 mod parallel;
 mod poison;
 mod pool;
+mod purge;
 mod random;
 mod recovery;
 mod repair;
@@ -51,6 +52,7 @@ pub use log::{
     Staged, StagedFrom, Staging, TailKind, Unsynced,
 };
 pub use new_cluster_id::{NewClusterId, Part};
+pub use purge::{Purge, PurgeStatus};
 pub use random::SplitMix64;
 pub use recovery::Creation;
 pub use repair::{Finding, Repair};

@@ -12,9 +12,11 @@ use std::sync::Arc;
 
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
+use crate::purge::{Epoch, Leftovers};
 use crate::sync::{Mutex, MutexGuard};
 
-const DIRECTORY: &str = "pool";
+/// Where the files are.
+pub(crate) const DIRECTORY: &str = "pool";
 /// The pieces into which a file of the reserve is broken.
 const PIECES: u64 = 16;
 
@@ -34,9 +36,16 @@ enum Reserve {
     Use,
 }
 
+#[derive(Debug)]
+struct Pooled {
+    path: PathBuf,
+    leftovers: Leftovers,
+}
+
 #[derive(Debug, Default)]
 struct State {
-    files: BTreeMap<u64, Vec<PathBuf>>,
+    /// The last file of each size is used first.
+    files: BTreeMap<u64, Vec<Pooled>>,
     bytes: u64,
     next_name: u64,
     /// Size and number of the files reserved for when the disk is full.
@@ -62,13 +71,13 @@ impl Pool {
         })
     }
 
-    /// A file of `len` bytes at `path`, recycled or new. A recycled file keeps its old contents.
+    /// A file of `len` bytes at `path`, recycled or new. A recycled file keeps its leftovers.
     /// The reserve is used only if a new file cannot be created. Its last file stays: a checkpoint
     /// needs some of that space, and without one no space is ever freed.
     ///
     /// # Errors
     /// As [`Fs::create`].
-    pub(crate) fn take(&self, path: &Path, len: u64) -> fs::Result<Arc<dyn File>> {
+    pub(crate) fn take(&self, path: &Path, len: u64) -> fs::Result<(Arc<dyn File>, Leftovers)> {
         if let Some(spare) = self.pop(len, Reserve::Keep) {
             return self.reuse(spare, path, len);
         }
@@ -77,12 +86,13 @@ impl Pool {
                 Some(reserved) => self.reuse(reserved, path, len),
                 None => Err(error),
             },
-            created => created,
+            created => Ok((created?, Leftovers::default())),
         }
     }
 
     /// Pools the file at `path`, or removes it if the pool is full. It must no longer be in use.
-    pub(crate) fn give(&self, path: &Path, len: u64) -> fs::Result<()> {
+    /// The pool takes the `leftovers` along with the file.
+    pub(crate) fn give(&self, path: &Path, len: u64, leftovers: &mut Leftovers) -> fs::Result<()> {
         let kept = {
             let mut state = self.state();
             if state.bytes + len > self.limit_bytes {
@@ -95,8 +105,25 @@ impl Pool {
             return self.fs.remove_file(path);
         };
         self.fs.rename(path, &kept)?;
-        self.keep(kept, len);
+        self.keep(kept, len, std::mem::take(leftovers));
         Ok(())
+    }
+
+    /// Durably erases the leftovers that are due. The files stay, because some are the reserve.
+    /// Blocks.
+    pub(crate) fn erase_due(&self, epoch: Epoch) -> fs::Result<()> {
+        loop {
+            let Some((len, place, mut pooled)) = self.state().remove_due(epoch) else {
+                return Ok(());
+            };
+            let erased = pooled.leftovers.purge(&*self.fs, &pooled.path, epoch);
+            let mut state = self.state();
+            state.bytes += len;
+            // In its former place, so that the same few files stay in use and get overwritten.
+            let files = state.files.entry(len).or_default();
+            files.insert(place.min(files.len()), pooled);
+            erased?;
+        }
     }
 
     /// Reserves `count` files of `len` bytes, regardless of the limit, for writes that must not run
@@ -113,7 +140,7 @@ impl Pool {
         for _ in there..count {
             let path = self.state().next_path();
             self.fs.create(&path, len)?;
-            self.keep(path, len);
+            self.keep(path, len, Leftovers::default());
         }
         while self.remove_piece()? {}
         Ok(())
@@ -167,7 +194,7 @@ impl Pool {
     /// Bytes that can be given back.
     pub(crate) fn spare_bytes(&self) -> u64 {
         let state = self.state();
-        let spare = |(len, files): (&u64, &Vec<PathBuf>)| len * state.spare_files(*len, files);
+        let spare = |(len, files): (&u64, &Vec<Pooled>)| len * state.spare_files(*len, files);
         state.files.iter().map(spare).sum()
     }
 
@@ -179,12 +206,12 @@ impl Pool {
             largest_first.find(is_there).map(|(len, _)| *len)
         };
         match largest.and_then(|len| self.pop(len, reserve)) {
-            Some(path) => self.fs.remove_file(&path).map(|()| true),
+            Some(pooled) => self.fs.remove_file(&pooled.path).map(|()| true),
             None => Ok(false),
         }
     }
 
-    fn pop(&self, len: u64, reserve: Reserve) -> Option<PathBuf> {
+    fn pop(&self, len: u64, reserve: Reserve) -> Option<Pooled> {
         let mut state = self.state();
         if !state.may_take(len, state.files.get(&len)?, reserve) {
             return None;
@@ -195,20 +222,28 @@ impl Pool {
     }
 
     /// Renames and opens a pooled file. If opening fails, the file returns to the pool.
-    fn reuse(&self, pooled: PathBuf, path: &Path, len: u64) -> fs::Result<Arc<dyn File>> {
-        self.fs.rename(&pooled, path)?;
-        let opened = self.fs.open(path);
-        if opened.is_err() {
-            self.fs.rename(path, &pooled)?;
-            self.keep(pooled, len);
+    fn reuse(
+        &self,
+        pooled: Pooled,
+        path: &Path,
+        len: u64,
+    ) -> fs::Result<(Arc<dyn File>, Leftovers)> {
+        self.fs.rename(&pooled.path, path)?;
+        match self.fs.open(path) {
+            Ok(file) => Ok((file, pooled.leftovers)),
+            Err(error) => {
+                self.fs.rename(path, &pooled.path)?;
+                self.keep(pooled.path, len, pooled.leftovers);
+                Err(error)
+            }
         }
-        opened
     }
 
-    fn keep(&self, path: PathBuf, len: u64) {
+    fn keep(&self, path: PathBuf, len: u64, leftovers: Leftovers) {
         let mut state = self.state();
         state.bytes += len;
-        state.files.entry(len).or_default().push(path);
+        let pooled = Pooled { path, leftovers };
+        state.files.entry(len).or_default().push(pooled);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -223,8 +258,19 @@ impl State {
         Path::new(DIRECTORY).join(format!("{:012}", self.next_name))
     }
 
+    /// Takes out a file whose leftovers are due, and returns it with its size and its place.
+    fn remove_due(&mut self, epoch: Epoch) -> Option<(u64, usize, Pooled)> {
+        for (len, files) in &mut self.files {
+            if let Some(place) = files.iter().position(|file| file.leftovers.has_due(epoch)) {
+                self.bytes -= len;
+                return Some((*len, place, files.remove(place)));
+            }
+        }
+        None
+    }
+
     /// Whether one of the files of `len` bytes may leave the pool.
-    fn may_take(&self, len: u64, files: &[PathBuf], reserve: Reserve) -> bool {
+    fn may_take(&self, len: u64, files: &[Pooled], reserve: Reserve) -> bool {
         match reserve {
             Reserve::Keep => self.spare_files(len, files) > 0,
             Reserve::KeepLast => files.len() > 1,
@@ -233,7 +279,7 @@ impl State {
     }
 
     /// How many of the files of `len` bytes are not reserved.
-    fn spare_files(&self, len: u64, files: &[PathBuf]) -> u64 {
+    fn spare_files(&self, len: u64, files: &[Pooled]) -> u64 {
         let (reserved_len, reserved_count) = self.reserved;
         let kept = if len == reserved_len {
             reserved_count
@@ -249,6 +295,10 @@ mod tests {
     use super::*;
     use crate::fs::{Fault, FsOperation, Shortage, SimFs};
 
+    fn give(pool: &Pool, path: &Path, len: u64) {
+        pool.give(path, len, &mut Leftovers::default()).unwrap();
+    }
+
     #[test]
     fn file_is_used_again_and_the_limit_holds() {
         let fs: Arc<dyn Fs> = Arc::new(SimFs::new(1));
@@ -256,11 +306,12 @@ mod tests {
         let (a, b) = (Path::new("a"), Path::new("b"));
         pool.take(a, 4096)
             .unwrap()
+            .0
             .write_all_at(b"life", 0)
             .unwrap();
         pool.take(b, 4096).unwrap();
-        pool.give(a, 4096).unwrap();
-        pool.give(b, 4096).unwrap();
+        give(&pool, a, 4096);
+        give(&pool, b, 4096);
         assert_eq!(
             fs.list(Path::new(DIRECTORY)).unwrap().len(),
             1,
@@ -269,6 +320,7 @@ mod tests {
         let mut bytes = [0; 4];
         pool.take(b, 4096)
             .unwrap()
+            .0
             .read_exact_at(&mut bytes, 0)
             .unwrap();
         assert_eq!(&bytes, b"life");
@@ -285,7 +337,7 @@ mod tests {
         // While there is room the reserve stays, and what comes back is used before anything new.
         pool.take(Path::new("a"), 4096).unwrap();
         assert_eq!(waiting(), 2);
-        pool.give(Path::new("a"), 4096).unwrap();
+        give(&pool, Path::new("a"), 4096);
         assert_eq!(waiting(), 3);
         pool.take(Path::new("b"), 4096).unwrap();
         assert_eq!(waiting(), 2);
@@ -303,7 +355,7 @@ mod tests {
         assert_eq!(pool.spare_bytes(), 0);
         for (name, len) in [("a", 8192), ("b", 4096)] {
             fs.create(Path::new(name), len).unwrap();
-            pool.give(Path::new(name), len).unwrap();
+            give(&pool, Path::new(name), len);
         }
         assert_eq!(pool.spare_bytes(), 8192 + 4096);
         assert!(pool.give_back().unwrap());
@@ -319,7 +371,7 @@ mod tests {
         let pool = Pool::open(Arc::<SimFs>::clone(&fs), 1 << 20).unwrap();
         let path = Path::new("a");
         pool.take(path, 4096).unwrap();
-        pool.give(path, 4096).unwrap();
+        give(&pool, path, 4096);
         fs.inject(Fault::new(FsOperation::Open, "a").no_handles());
         let refused = pool.take(path, 4096).unwrap_err();
         assert_eq!(refused.shortage(), Some(Shortage::Handles));

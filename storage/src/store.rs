@@ -1,6 +1,7 @@
 //! One data directory.
 
 mod metadata;
+mod purges;
 mod turns;
 
 use std::ops::RangeBounds;
@@ -16,7 +17,9 @@ use crate::fs::Fs;
 use crate::identity::Identity;
 use crate::journal::{self, Random, Record, Turn};
 use crate::lock::{DirectoryLock, LockWatch};
-use crate::log::{AppliedState, Cleaned, Damage, HardState, Log, LogParts, LogShared, LogSpec};
+use crate::log::{
+    AppliedState, Cleaned, Damage, FrontCuts, HardState, Log, LogParts, LogShared, LogSpec,
+};
 use crate::recovery::{self, Creation};
 use crate::segment::Generation;
 use crate::space::Space;
@@ -31,6 +34,8 @@ const BUSY_BYTES: u64 = 1 << 20;
 pub struct Store {
     directory: Arc<Directory>,
     progress: Arc<Progress>,
+    /// Locked while a purge advances.
+    front_cuts: Mutex<FrontCuts>,
     lock: DirectoryLock,
 }
 
@@ -128,6 +133,7 @@ impl Store {
         let store = Self {
             directory: recovered.directory,
             progress: recovered.progress,
+            front_cuts: Mutex::default(),
             lock,
         };
         store.identity().keep_spare(&*store.directory.fs);
@@ -241,6 +247,7 @@ impl Store {
         let mut registry = self.directory.registry();
         registry.logs.remove(&deleted.log);
         registry.deleted.push(deleted);
+        self.directory.note_removal();
     }
 
     /// How urgent a checkpoint is.

@@ -63,7 +63,7 @@ impl Checkpoint {
         let mut goes_on = || removals.next().is_some() || !self.is_next_due();
         while let Some(mut log) = gone.pop_if(|_| goes_on()) {
             if let Some(sealed) = log.segments.pop() {
-                or_warn(directory.files.retire(sealed.segment));
+                or_warn(directory.files.discard(sealed.segment));
                 gone.push(log);
                 continue;
             }

@@ -115,7 +115,9 @@ impl Checkpoint {
             .collect();
         let is_changed = |log: &LogId| {
             let registered = &registry.logs[log];
-            registered.entry.is_none() || changes[log] != registered.checkpointed_changes
+            registered.entry.is_none()
+                || changes[log] != registered.checkpointed_changes
+                || registered.shared.has_front_cut_for_owner()
         };
         let changed = registry
             .logs
@@ -135,7 +137,7 @@ impl Checkpoint {
     }
 
     /// The logs that must be captured, unless they are deleted meanwhile: those that changed since
-    /// the last checkpoint.
+    /// the last checkpoint. It also lists those that a purge would like to have captured.
     pub fn changed(&self) -> &[LogId] {
         &self.changed
     }
@@ -261,7 +263,7 @@ impl Checkpoint {
     /// Puts one captured log into the registry.
     fn take(&self, registry: &mut Registry, captured: CapturedLog, entry: Bytes, number: u64) {
         for sealed in captured.retired.take() {
-            sealed.frontier.retire();
+            sealed.retire();
             registry.retired.push((number, sealed));
         }
         let log = captured.entry.log;

@@ -63,6 +63,12 @@ impl Progress {
         self.state().newest
     }
 
+    /// A checkpoint that has this number or a higher one will have begun after this call.
+    pub(crate) fn next_to_begin(&self) -> u64 {
+        let state = self.state();
+        state.newest + 1 + u64::from(state.is_running)
+    }
+
     pub(crate) fn begin(&self) -> Result<()> {
         let mut state = self.state();
         if state.is_running {

@@ -32,6 +32,25 @@ fn created_file_is_zero_and_has_its_length_at_once() {
 }
 
 #[test]
+fn erased_range_is_zero_and_its_neighbours_stay() {
+    on_each(|fs| {
+        let file = fs.create(path("file"), 400_000).unwrap();
+        file.write_all_at(&vec![1; 100_000], 0).unwrap();
+        file.sync_data().unwrap();
+        file.write_all_at(&vec![1; 100_000], 300_000).unwrap();
+        assert!(file.erase(5000..390_000).unwrap());
+        let mut bytes = vec![2; 400_000];
+        file.read_exact_at(&mut bytes, 0).unwrap();
+        let mut expected = vec![1; 400_000];
+        expected[5000..390_000].fill(0);
+        assert!(bytes == expected);
+
+        let unused = fs.create(path("unused"), 400_000).unwrap();
+        assert!(!unused.erase(5000..400_000).unwrap());
+    });
+}
+
+#[test]
 fn missing_names_are_told_apart_from_other_errors() {
     on_each(|fs| {
         assert!(fs.open(path("none")).unwrap_err().is_not_found());

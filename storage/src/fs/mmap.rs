@@ -52,8 +52,8 @@ impl FileMap {
         // no way to), so no access faults beyond its end. Bytes change below a `&[u8]` only if a
         // range is written while a slice of it lives; `Map::slice` forbids that, and storage keeps
         // to it by writing each position of a segment once: slices are given out of written frames
-        // only, and a file is recycled when its last slice has dropped. Other processes are kept
-        // out by the directory lock.
+        // only, and a file is recycled, or its truncated frames erased, when its last slice has
+        // dropped. Other processes are kept out by the directory lock.
         let map = unsafe { memmap2::Mmap::map(&*file) }
             .map_err(|source| Error::new(FsOperation::Map, path, source))?;
         Ok(Self {

@@ -22,6 +22,7 @@
 #[cfg(test)]
 mod conformance;
 mod discard;
+mod erase;
 mod error;
 mod mappings;
 mod memory;
@@ -195,6 +196,15 @@ pub trait File: Debug + Send + Sync {
     /// When the disk fails; the bytes outside of `range` are as they were.
     fn release(&self, _range: Range<u64>) -> Result<()> {
         Ok(())
+    }
+
+    /// Makes `range` read as zeros, and keeps its space. Returns whether that changed the file,
+    /// which is then durable after [`File::sync_data`].
+    ///
+    /// # Errors
+    /// As [`File::write_all_at`] and [`File::read_exact_at`].
+    fn erase(&self, range: Range<u64>) -> Result<bool> {
+        erase::overwrite(self, range)
     }
 
     /// The blocks that were never written, if it pays to write them ahead.

@@ -377,6 +377,20 @@ impl File for RealFile {
     }
 
     #[cfg(target_os = "linux")]
+    fn erase(&self, range: Range<u64>) -> Result<bool> {
+        use super::erase::{mark_unwritten, overwrite};
+
+        let first_block = range.start.next_multiple_of(crate::config::BLOCK_BYTES);
+        let first_block = first_block.min(range.end);
+        let has_marked = match mark_unwritten(&self.file, first_block..range.end) {
+            Err(Errno::OPNOTSUPP | Errno::NOSYS) => return overwrite(self, range),
+            marked => marked.map_err(|source| self.error(FsOperation::Write, source))?,
+        };
+        let has_written = overwrite(self, range.start..first_block)?;
+        Ok(has_marked || has_written)
+    }
+
+    #[cfg(target_os = "linux")]
     fn unwritten(&self) -> super::Unwritten {
         super::Unwritten::of(&self.file).unwrap_or(super::Unwritten::starting_at(self.len))
     }

@@ -27,5 +27,6 @@ pub(crate) use file::{DIRECTORY, Location};
 pub(crate) use reader::{FrameSource, Scan, scan, scan_closed};
 pub(crate) use record::Record;
 pub(crate) use reference::{References, Written};
+pub(crate) use supply::Supply;
 pub use turn::{Ticket, Turn};
 pub(crate) use writer::{Journal, Random, Start};

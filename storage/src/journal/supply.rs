@@ -9,11 +9,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::file::{DIRECTORY, FILES};
+use super::group::second_header_position;
 use super::zeros::ZerosAhead;
 use crate::config::BLOCK_BYTES;
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
 use crate::pool::Pool;
+use crate::purge::{Claim, Epoch, Epochs, Leftovers};
 use crate::sync::Mutex;
 
 /// The fraction of a journal file that suffices if there is no space for a whole one.
@@ -22,13 +24,26 @@ const SMALL_FILE_PART: u64 = 16;
 const LEAST_SMALL_FILE_BYTES: u64 = 8 * BLOCK_BYTES;
 
 /// The files of a journal.
-pub(super) struct Supply {
+pub(crate) struct Supply {
     fs: Arc<dyn Fs>,
     pool: Arc<Pool>,
+    epochs: Arc<Epochs>,
     file_bytes: u64,
     next: Mutex<Next>,
-    /// Number and size of the files that were begun, from oldest to newest.
-    begun: Mutex<VecDeque<(u64, u64)>>,
+    /// The files that take no more groups, from oldest to newest. Not locked during I/O.
+    closed: Mutex<VecDeque<ClosedFile>>,
+    /// Held while closed files are released or erased.
+    tending: Mutex<()>,
+}
+
+#[derive(Clone)]
+struct ClosedFile {
+    number: u64,
+    bytes: u64,
+    /// Where its groups end, and their claim. `None` if it has no group.
+    groups: Option<(u64, Claim)>,
+    /// What follows the groups.
+    leftovers: Leftovers,
 }
 
 struct Next {
@@ -41,27 +56,46 @@ pub(super) struct JournalFile {
     pub(super) number: u64,
     pub(super) file: Arc<dyn File>,
     pub(super) zeros: ZerosAhead,
+    /// What it holds from its earlier uses.
+    pub(super) leftovers: Leftovers,
+    /// Present from its first group on: any record in the file may be removed after that.
+    pub(super) groups: Option<Claim>,
     is_name_durable: bool,
 }
 
 impl Supply {
-    pub(super) fn new(
+    /// `found` are the numbers and sizes of the existing files.
+    pub(crate) fn new(
         fs: Arc<dyn Fs>,
         pool: Arc<Pool>,
+        epochs: Arc<Epochs>,
         file_bytes: u64,
         next_number: u64,
-        begun: Vec<(u64, u64)>,
+        found: &[(u64, u64)],
     ) -> Self {
+        let closed = found.iter().map(|&(number, bytes)| ClosedFile {
+            number,
+            bytes,
+            groups: Some((bytes, epochs.claim())),
+            leftovers: Leftovers::default(),
+        });
         Self {
+            closed: Mutex::new(closed.collect()),
             fs,
             pool,
+            epochs,
             file_bytes,
             next: Mutex::new(Next {
                 number: next_number,
                 prepared: None,
             }),
-            begun: Mutex::new(begun.into()),
+            tending: Mutex::default(),
         }
+    }
+
+    /// A claim in the current epoch of the purges.
+    pub(super) fn claim(&self) -> Claim {
+        self.epochs.claim()
     }
 
     /// Creates the next file unless it is there, and makes its name and size durable.
@@ -86,8 +120,11 @@ impl Supply {
         write_header: impl FnOnce(&JournalFile) -> fs::Result<()>,
     ) -> fs::Result<JournalFile> {
         let mut next = lock(&self.next);
-        if (next.prepared.as_ref()).is_some_and(|prepared| prepared.file.len() < least_bytes) {
-            self.pool.give(&FILES.path(next.number), self.file_bytes)?;
+        if let Some(prepared) = &mut next.prepared
+            && prepared.file.len() < least_bytes
+        {
+            let path = FILES.path(prepared.number);
+            (self.pool).give(&path, self.file_bytes, &mut prepared.leftovers)?;
             next.prepared = None;
         }
         let begun = match next.prepared.take() {
@@ -97,9 +134,19 @@ impl Supply {
         if let Err(error) = write_header(&begun) {
             return Err(self.discard(begun, error));
         }
-        lock(&self.begun).push_back((begun.number, begun.file.len()));
         next.number += 1;
         Ok(begun)
+    }
+
+    /// Takes back a file that was begun, and whose groups end at `end`.
+    pub(super) fn close(&self, mut file: JournalFile, end: u64) {
+        file.leftovers.note_overwritten(end);
+        lock(&self.closed).push_back(ClosedFile {
+            number: file.number,
+            bytes: file.file.len(),
+            groups: file.groups.map(|claim| (end, claim)),
+            leftovers: file.leftovers,
+        });
     }
 
     /// Makes the name of a file durable, unless it is.
@@ -111,12 +158,52 @@ impl Supply {
         Ok(())
     }
 
-    /// Releases the files below `number`. One caller at a time.
+    /// Releases the files below `number`.
     pub(super) fn release_below(&self, number: u64) -> fs::Result<()> {
-        let oldest = || lock(&self.begun).front().copied();
-        while let Some((old, bytes)) = oldest().filter(|(old, _)| *old < number) {
-            self.pool.give(&FILES.path(old), bytes)?;
-            lock(&self.begun).pop_front();
+        let _tending = lock(&self.tending);
+        let oldest = || lock(&self.closed).front().cloned();
+        while let Some(mut old) = oldest().filter(|old| old.number < number) {
+            if let Some((end, claim)) = old.groups {
+                // The headers hold no records.
+                let end = end.min(second_header_position(old.bytes));
+                old.leftovers.add(BLOCK_BYTES..end, claim);
+            }
+            let path = FILES.path(old.number);
+            self.pool.give(&path, old.bytes, &mut old.leftovers)?;
+            lock(&self.closed).pop_front();
+        }
+        Ok(())
+    }
+
+    /// Whether a closed file has groups that the purge of `epoch` must remove.
+    pub(super) fn has_due_groups(&self, epoch: Epoch) -> bool {
+        let closed = lock(&self.closed);
+        let mut groups = closed.iter().filter_map(|file| file.groups.as_ref());
+        groups.any(|(_, claim)| claim.is_due(epoch))
+    }
+
+    /// Durably erases the due leftovers of the prepared file. Blocks.
+    pub(super) fn erase_due_in_prepared(&self, epoch: Epoch) -> fs::Result<()> {
+        let mut next = lock(&self.next);
+        if let Some(prepared) = &mut next.prepared
+            && prepared.leftovers.has_due(epoch)
+        {
+            let path = FILES.path(prepared.number);
+            prepared.leftovers.purge(&*self.fs, &path, epoch)?;
+            prepared.zeros = ZerosAhead::new(prepared.file.unwritten());
+        }
+        Ok(())
+    }
+
+    /// The same for the closed files.
+    pub(super) fn erase_due_in_closed(&self, epoch: Epoch) -> fs::Result<()> {
+        // Meanwhile files are only added, at the end.
+        let _tending = lock(&self.tending);
+        let closed = lock(&self.closed).clone();
+        for (place, mut file) in closed.into_iter().enumerate() {
+            let path = FILES.path(file.number);
+            file.leftovers.purge(&*self.fs, &path, epoch)?;
+            lock(&self.closed)[place] = file;
         }
         Ok(())
     }
@@ -147,11 +234,13 @@ impl Supply {
     }
 
     fn create(&self, number: u64, bytes: u64) -> fs::Result<JournalFile> {
-        let file = self.pool.take(&FILES.path(number), bytes)?;
+        let (file, leftovers) = self.pool.take(&FILES.path(number), bytes)?;
         Ok(JournalFile {
             number,
             zeros: ZerosAhead::new(file.unwritten()),
             file,
+            leftovers,
+            groups: None,
             is_name_durable: false,
         })
     }

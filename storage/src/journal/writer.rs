@@ -11,14 +11,15 @@ use super::reference::References;
 use super::supply::{JournalFile, Supply};
 use super::synced_mark;
 use super::turn::{Ticket, Turn};
+use super::zeros::ZerosAhead;
 use crate::config::BLOCK_BYTES;
 use crate::error::{Error, Result, Scope};
 use crate::fs::{self, Fs, ZEROS};
 use crate::log::{Frontier, sync_or_poison};
 use crate::mutex::lock;
 use crate::poison::Poison;
-use crate::pool::Pool;
-use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering};
+use crate::purge::{Epoch, PIECE_PAUSE};
+use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering, thread};
 
 /// Buffers kept for later turns.
 const SPARE_BUFFERS: usize = 64;
@@ -111,30 +112,22 @@ impl std::fmt::Debug for Journal {
 }
 
 impl Journal {
-    /// A journal that continues at `start`. `files` are the existing files by number, with their
-    /// sizes.
+    /// A journal that continues with the group `next_group`, in the next file of `supply`.
     pub(crate) fn new(
         fs: Arc<dyn Fs>,
-        pool: Arc<Pool>,
+        supply: Supply,
         random: Random,
         poison: Arc<Poison>,
-        file_bytes: u64,
         references: References,
-        (start, files): (Start, Vec<(u64, u64)>),
+        next_group: u64,
     ) -> Self {
-        let synced_group = start.group - 1;
-        let supply = Arc::new(Supply::new(
-            Arc::clone(&fs),
-            pool,
-            file_bytes,
-            start.file,
-            files,
-        ));
+        let synced_group = next_group - 1;
+        let supply = Arc::new(supply);
         let writer = Writer {
             supply: Arc::clone(&supply),
             random,
             current: None,
-            next_group: start.group,
+            next_group,
             synced_group,
         };
         Self {
@@ -298,6 +291,58 @@ impl Journal {
         self.supply.release_below(file)
     }
 
+    /// Whether a file has groups that the purge of `epoch` must remove. Only checkpoints can.
+    pub(crate) fn has_due_groups(&self, epoch: Epoch) -> bool {
+        let writer = lock(&self.writer);
+        let current = writer.current.as_ref();
+        let groups = current.and_then(|current| current.open.groups.as_ref());
+        groups.is_some_and(|claim| claim.is_due(epoch)) || self.supply.has_due_groups(epoch)
+    }
+
+    /// Durably erases the due leftovers after the groups of all files. Blocks.
+    ///
+    /// # Errors
+    /// Those of the disk. A failed sync of the current file poisons the directory.
+    pub(crate) fn erase_due(&self, epoch: Epoch) -> Result<()> {
+        self.supply.erase_due_in_prepared(epoch)?;
+        self.erase_due_in_current(epoch)?;
+        Ok(self.supply.erase_due_in_closed(epoch)?)
+    }
+
+    /// Works in pieces, between which groups are written.
+    fn erase_due_in_current(&self, epoch: Epoch) -> Result<()> {
+        let mut writer = lock(&self.writer);
+        let number = writer.current.as_ref().map(|current| current.open.number);
+        let mut erased_until = 0;
+        loop {
+            self.poison.check(Scope::Directory)?;
+            let current = writer.current.as_mut();
+            let Some(current) = current.filter(|current| Some(current.open.number) == number)
+            else {
+                return Ok(());
+            };
+            let open = &mut current.open;
+            open.leftovers.note_overwritten(current.position);
+            if let Some(piece) = open.leftovers.next_due_piece(epoch, erased_until) {
+                erased_until = piece.end;
+                open.file.erase(piece)?;
+            }
+            if open.leftovers.next_due_piece(epoch, erased_until).is_none() {
+                if erased_until > 0 {
+                    // Under the writer's lock, so that this sync cannot hide an error of a group.
+                    let synced = open.file.sync_data();
+                    synced.map_err(|error| self.poison.set(Scope::Directory, &error))?;
+                    open.zeros = ZerosAhead::new(open.file.unwritten());
+                    open.leftovers.forget_due(epoch);
+                }
+                return Ok(());
+            }
+            drop(writer);
+            thread::sleep(PIECE_PAUSE);
+            writer = lock(&self.writer);
+        }
+    }
+
     fn write_gathered(&self, writer: &mut Writer) -> Result<Ticket> {
         let (mut gathered, ticket) = {
             let mut gathering = lock(&self.gathering);
@@ -418,9 +463,15 @@ impl Writer {
         slices.push(IoSlice::new(&head));
         slices.extend(records().map(IoSlice::new));
         slices.push(IoSlice::new(&ZEROS[..filling]));
-        let file = &current.open.file;
-        file.write_vectored_all_at(&mut slices, current.position)?;
-        file.sync_data()?;
+        let open = &mut current.open;
+        let claim = open.groups.get_or_insert_with(|| self.supply.claim());
+        if let Err(error) = (open.file).write_vectored_all_at(&mut slices, current.position) {
+            // The next attempt may go to another file.
+            let attempted = current.position..current.position + bytes;
+            open.leftovers.add(attempted, claim.clone());
+            return Err(error.into());
+        }
+        open.file.sync_data()?;
         current.position += bytes;
         self.synced_group = self.next_group;
         self.next_group += 1;
@@ -461,12 +512,15 @@ impl Writer {
             positions.try_for_each(|position| open.file.write_all_at(&header.encode(), position))
         })?;
         let number = open.number;
-        self.current = Some(Current {
+        let former = self.current.replace(Current {
             open,
             salt,
             position: BLOCK_BYTES,
             is_marked: false,
         });
+        if let Some(former) = former {
+            self.supply.close(former.open, former.position);
+        }
         Ok(number)
     }
 }

@@ -300,10 +300,10 @@ impl Log {
         purpose: Purpose,
     ) -> Result<ActiveSegment> {
         let (log, path) = (self.shared.id(), self.directory_path());
-        if let Some(file_bytes) = self.take_prepared(&spec, frame_bytes) {
+        if let Some((file_bytes, leftovers)) = self.take_prepared(&spec, frame_bytes) {
             let prepared = SegmentSpec { file_bytes, ..spec };
             // After a failure a new file is tried, which knows ways around a shortage.
-            if let Ok(segment) = self.directory.files.adopt(log, &path, prepared) {
+            if let Ok(segment) = self.directory.files.adopt(log, &path, prepared, leftovers) {
                 return Ok(segment);
             }
         }

@@ -16,7 +16,9 @@ pub(super) fn capture(log: &mut Log, applied: AppliedState) -> CapturedLog {
         log.cleaned.rewritten_below <= applied.index.next(),
         "rewritten entries cannot be applied again"
     );
+    log.seal_for_front_cut();
     drop_front(log, applied.index);
+    log.advance_front_cut(applied.index);
     // Before the durable ends are read: another thread may raise them.
     let needs_journal = needs_journal(log);
     let synced = log.synced_index().max(last_needed(log));
@@ -193,7 +195,8 @@ fn drop_front(log: &mut Log, applied: RaftIndex) {
     }
 }
 
-fn move_start(log: &mut Log, index: RaftIndex, offset: Offset) {
+/// Makes the log begin at this entry.
+pub(super) fn move_start(log: &mut Log, index: RaftIndex, offset: Offset) {
     let term_before = log.term_of(index.previous());
     log.start = LogStart {
         index,

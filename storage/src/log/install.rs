@@ -81,6 +81,7 @@ impl Log {
         self.seal_active();
         self.retired.add(self.sealed.drain(..));
         self.directory.note_leaving();
+        self.directory.note_removal();
         self.heads.clear();
         self.cleaned = Cleaned::default();
         self.shared.forget_checkpointed();

@@ -68,6 +68,14 @@ pub(crate) struct Sealed {
     pub(crate) frontier: Arc<Frontier>,
 }
 
+impl Sealed {
+    /// Notes that the segment has left its log: it needs no sync, and purges wait for its file.
+    pub(crate) fn retire(&self) {
+        self.frontier.retire();
+        self.segment.segment().claim_frames();
+    }
+}
+
 /// The segment that is written, and how far it is durable.
 #[derive(Debug)]
 pub(crate) struct Active {
@@ -346,6 +354,7 @@ impl Log {
 
     /// Publishes the current segments to readers.
     pub(super) fn show(&self) {
+        self.note_trimmed_segments();
         let segments = self.files().map(|(file, _)| Arc::clone(file)).collect();
         let found = self.damage.iter().flat_map(|damage| &damage.missing);
         let holes = found.copied().chain(self.gaps()).collect();
@@ -429,7 +438,7 @@ impl Log {
         self.seal_active();
         let mut segments = std::mem::take(&mut self.sealed);
         segments.extend(self.retired.capture().take());
-        segments.iter().for_each(|sealed| sealed.frontier.retire());
+        segments.iter().for_each(Sealed::retire);
         self.shared.show(View {
             next_offset: self.next_offset,
             ..View::default()

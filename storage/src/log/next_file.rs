@@ -19,6 +19,7 @@ use crate::directory::Directory;
 use crate::frame::frame_bytes;
 use crate::fs::Fs;
 use crate::mutex::lock;
+use crate::purge::{Epoch, Leftovers, UnsyncedRemovals};
 use crate::segment::{Generation, SegmentSpec, next_file_bytes, path_of};
 use crate::sync::{AtomicBool, Mutex, Ordering};
 
@@ -51,6 +52,7 @@ pub(crate) struct NextFile {
     path: PathBuf,
     /// Whether a [`FileOrder`] exists. Not in the state, because the writer must not wait for it.
     is_ordered: AtomicBool,
+    unsynced_removals: Arc<UnsyncedRemovals>,
     /// Locked while a file is created or removed.
     state: Mutex<State>,
 }
@@ -63,6 +65,8 @@ struct State {
     tried: Option<(Generation, bool)>,
     /// The file on disk, and its size.
     placed: Option<(Generation, u64)>,
+    /// Those of the file on disk, if it is a recycled one.
+    leftovers: Leftovers,
 }
 
 /// How far the next file is.
@@ -101,8 +105,11 @@ impl FileOrder {
         next.remove(&*directory.fs, &mut state);
         let placed = directory.place_segment(&next.path, self.generation, self.file_bytes);
         state.tried = Some((self.generation, placed.is_ok()));
-        if let Err(error) = placed {
-            return tracing::debug!(%error, "the next segment file is left to the append");
+        match placed {
+            Ok(leftovers) => state.leftovers = leftovers,
+            Err(error) => {
+                return tracing::debug!(%error, "the next segment file is left to the append");
+            }
         }
         state.placed = Some((self.generation, self.file_bytes));
         let mut listed = lock(&directory.next_files.0);
@@ -132,6 +139,10 @@ impl NextFile {
         if let Err(error) = fs.remove_file(&path_of(&self.path, generation)) {
             tracing::warn!(%error, "an unused segment file stays until the next start");
         }
+        if !state.leftovers.is_empty() {
+            self.unsynced_removals.add(&self.path);
+            state.leftovers = Leftovers::default();
+        }
         true
     }
 }
@@ -146,6 +157,17 @@ impl NextFiles {
         };
         for next in unused.iter().filter_map(Weak::upgrade) {
             next.remove(fs, &mut lock(&next.state));
+        }
+    }
+
+    /// Removes the recycled files with bytes that the purge of `epoch` must remove.
+    pub(crate) fn remove_due(&self, fs: &dyn Fs, epoch: Epoch) {
+        let listed = lock(&self.0).oldest_first.clone();
+        for next in listed.iter().filter_map(Weak::upgrade) {
+            let mut state = lock(&next.state);
+            if state.leftovers.has_due(epoch) {
+                next.remove(fs, &mut state);
+            }
         }
     }
 
@@ -208,6 +230,7 @@ impl Log {
             Arc::new(NextFile {
                 path: PathBuf::from(&self.spec.directory),
                 is_ordered: AtomicBool::new(false),
+                unsynced_removals: Arc::clone(&self.directory.unsynced_removals),
                 state: Mutex::default(),
             })
         });
@@ -232,9 +255,14 @@ impl Log {
         }))
     }
 
-    /// The size of the prepared file, if the segment `wanted` can use it for a first frame of
-    /// `frame_bytes`. No order touches the segment's name afterwards: one that runs is waited for.
-    pub(super) fn take_prepared(&mut self, wanted: &SegmentSpec, frame_bytes: u64) -> Option<u64> {
+    /// The size and the leftovers of the prepared file, if the segment `wanted` can use it for a
+    /// first frame of `frame_bytes`. No order touches the segment's name afterwards: one that runs
+    /// is waited for.
+    pub(super) fn take_prepared(
+        &mut self,
+        wanted: &SegmentSpec,
+        frame_bytes: u64,
+    ) -> Option<(u64, Leftovers)> {
         let next = self.next_file.take()?;
         let sizes = self.usable_sizes(frame_bytes, wanted.file_bytes);
         let mut state = lock(&next.state);
@@ -242,7 +270,7 @@ impl Log {
         let taken =
             (state.placed).take_if(|(of, size)| *of == wanted.generation && sizes.contains(size));
         next.remove(&*self.directory.fs, &mut state);
-        taken.map(|(_, size)| size)
+        taken.map(|(_, size)| (size, std::mem::take(&mut state.leftovers)))
     }
 
     fn usable_sizes(&self, frame_bytes: u64, wanted_bytes: u64) -> RangeInclusive<u64> {

@@ -67,6 +67,14 @@ impl Log {
     pub(super) fn swap_in(&mut self, places: Range<usize>, output: &mut Output, cleaned: Cleaned) {
         let copies = output.sealed.drain(..);
         let copies: Vec<_> = copies.map(|segment| self.durable(segment)).collect();
+        if let Some(original) = self.sealed[places.clone()].first() {
+            // The copies may have the trimmed records too.
+            for copy in copies.iter().map(|copy| copy.segment.segment()) {
+                if copy.spec().base_offset < self.log_start {
+                    copy.share_claim_of(original.segment.segment());
+                }
+            }
+        }
         let originals = self.sealed.splice(places, copies);
         self.retired.add_unjournaled(originals);
         self.cleaned = cleaned;

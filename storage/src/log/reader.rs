@@ -147,13 +147,9 @@ impl LogReader {
 
     /// The bytes of the frames with these offsets, if a segment's records are all of one size.
     pub fn estimated_bytes(&self, offsets: Range<Offset>) -> u64 {
-        let share = |segment: SegmentInfo| {
-            let (first, end) = (segment.base_offset, segment.next_offset);
-            let count = (end.min(offsets.end).0).saturating_sub(first.max(offsets.start).0);
-            let bytes = u128::from(segment.bytes) * u128::from(count);
-            u64::try_from(bytes.checked_div((end.0 - first.0).into())?).ok()
-        };
-        self.segments().into_iter().filter_map(share).sum()
+        let view = self.shared.view();
+        let share = |segment: &Arc<Segment>| segment.estimated_bytes(offsets.clone());
+        view.segments.iter().map(share).sum()
     }
 
     fn read_with(

@@ -113,6 +113,7 @@ impl Log {
         self.terms.dedup_by_key(|(_, term)| *term);
         self.shared
             .note_refilled(target, what_is_left(target, filled));
+        self.directory.note_removal();
         self.directory.want_checkpoint();
         self.show();
         Ok(())

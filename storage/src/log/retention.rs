@@ -10,8 +10,10 @@ impl Log {
     pub fn set_log_start(&mut self, offset: Offset) {
         if offset > self.log_start {
             self.log_start = offset;
+            self.note_trimmed_segments();
             self.shared.note_change();
             self.directory.note_leaving();
+            self.directory.note_removal();
         }
     }
 

@@ -98,6 +98,7 @@ impl Log {
         }
         let places = self.rewritable(&rewrite.indexes)?;
         self.swap_in(places, &mut rewrite.output, cleaned);
+        self.directory.note_removal();
         self.show();
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! What the writer of a log shares with its readers and with checkpoints.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::damaged_ranges::DamagedRanges;
+use super::front_cut::FrontCut;
 use super::{Cleaned, DamageKind, DamagedRange, LostTail, MissingFrames};
 use crate::error::{Error, Result, Scope};
 use crate::mutex::lock;
@@ -25,6 +26,8 @@ pub(crate) struct LogShared {
     refilled_at: AtomicU64,
     /// The clean offset in each of the two checkpoints that are kept.
     checkpointed_clean: Mutex<[Offset; 2]>,
+    /// The cut that a purge has requested.
+    front_cut: Mutex<Weak<FrontCut>>,
 }
 
 /// The segments of a log as they are now. Frames that are appended to the last one show by
@@ -51,6 +54,7 @@ impl LogShared {
             changes: AtomicU64::new(1),
             refilled_at: AtomicU64::new(0),
             checkpointed_clean: Mutex::default(),
+            front_cut: Mutex::default(),
         }
     }
 
@@ -91,6 +95,20 @@ impl LogShared {
 
     pub(super) fn checkpointed_clean(&self) -> MutexGuard<'_, [Offset; 2]> {
         lock(&self.checkpointed_clean)
+    }
+
+    pub(super) fn front_cut(&self) -> Option<Arc<FrontCut>> {
+        lock(&self.front_cut).upgrade()
+    }
+
+    pub(super) fn set_front_cut(&self, cut: &Arc<FrontCut>) {
+        *lock(&self.front_cut) = Arc::downgrade(cut);
+    }
+
+    /// Whether a cut waits for the log to be captured. That is no change of the log, because a
+    /// checkpoint fails without a changed log, and a log that is not running has no owner to ask.
+    pub(crate) fn has_front_cut_for_owner(&self) -> bool {
+        self.front_cut().is_some_and(|cut| cut.needs_owner())
     }
 
     pub(crate) fn note_change(&self) {

@@ -51,6 +51,7 @@ impl Log {
         self.wrote_journal = true;
         self.shared.note_change();
         self.directory.note_leaving();
+        self.directory.note_removal();
         self.show();
     }
 

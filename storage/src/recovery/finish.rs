@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use super::rebuild::Rebuilt;
 use super::{Recovered, Restored, orphans, quarantine};
-use crate::checkpoint::{Checkpoint, Progress, Snapshot};
+use crate::checkpoint::{Checkpoint, Contents, Progress, Snapshot};
 use crate::config::Config;
 use crate::directory::{Deleted, Directory, Registered, Registry};
 use crate::error::Result;
 use crate::fs::Fs;
 use crate::identity::Identity;
-use crate::journal::{Journal, Random, References, Start};
+use crate::journal::{Journal, Random, References, Scan, Start, Supply};
 use crate::log::{AppliedState, Frontier, Frontiers, Log, LogParts, LogShared, NextFiles, Sealed};
 use crate::poison::Poison;
 use crate::pool::Pool;
@@ -44,25 +44,27 @@ impl Restored {
             fell_back,
         } = self;
         let poison = Arc::new(Poison::default());
-        let next = Start {
-            file: scan.next_file.max(contents.journal.file),
-            group: scan
-                .next_group
-                .max(scan.synced_through.max(contents.synced_group) + 1),
-        };
+        let next = journal_start(&scan, &contents);
         let identity = Arc::new(Mutex::new(identity));
         let references = References {
             identity: Arc::clone(&identity),
             least_bytes: config.write_once_bytes,
         };
-        let journal = Journal::new(
+        let supply = Supply::new(
             Arc::clone(&fs),
             Arc::clone(&pool),
+            Arc::clone(files.epochs()),
+            config.journal_file_bytes,
+            next.file,
+            &scan.files,
+        );
+        let journal = Journal::new(
+            Arc::clone(&fs),
+            supply,
             Arc::clone(&random),
             Arc::clone(&poison),
-            config.journal_file_bytes,
             references,
-            (next, scan.files),
+            next.group,
         );
         let directory = Arc::new(Directory {
             gauge: Gauge::new(Arc::clone(&fs), config.floor_bytes()),
@@ -72,6 +74,7 @@ impl Restored {
             config,
             files,
             next_files: NextFiles::default(),
+            unsynced_removals: Arc::default(),
             pool,
             journal,
             poison,
@@ -79,6 +82,8 @@ impl Restored {
             run_mark: RunMark::default(),
             identity,
             has_leaving: AtomicBool::new(false),
+            // The last run may have ended before its purge.
+            has_removals: AtomicBool::new(!scan.files.is_empty()),
             wants_checkpoint: AtomicBool::new(false),
             registry: Mutex::new(Registry {
                 deleted: tombstones(&deleted),
@@ -127,6 +132,9 @@ impl Recovered {
         let strangers = self.unknown_directories.iter().cloned();
         directory.registry().strangers.extend(strangers);
         directory.registry().deleted.clear();
+        for path in deleted.values() {
+            directory.unsynced_removals.add(Path::new(path));
+        }
         Ok(self)
     }
 
@@ -135,6 +143,15 @@ impl Recovered {
         let begun = Checkpoint::begin(Arc::clone(&self.directory), Arc::clone(&self.progress))?;
         let capture = |it: &mut RecoveredLog| it.log.capture(it.applied.clone());
         begun.finish(self.logs.iter_mut().map(capture).collect())
+    }
+}
+
+/// Where the journal goes on: after all that the checkpoint or the journal itself knows of.
+fn journal_start(scan: &Scan, contents: &Contents) -> Start {
+    let synced_group = scan.synced_through.max(contents.synced_group);
+    Start {
+        file: scan.next_file.max(contents.journal.file),
+        group: scan.next_group.max(synced_group + 1),
     }
 }
 
@@ -164,6 +181,12 @@ fn into_log(directory: &Arc<Directory>, rebuilt: Rebuilt) -> RecoveredLog {
     let path = Path::new(&replay.spec.directory);
     let track = |segment: SealedSegment| {
         let (inner, end) = (Arc::clone(segment.segment()), segment.end());
+        if damage.is_none() {
+            inner.note_unknown_tail();
+        } else {
+            // A repair may need the frames that this start has left out.
+            inner.forget_leftovers();
+        }
         let frontier = Arc::new(Frontier::new(
             inner,
             path.to_owned(),

@@ -143,6 +143,7 @@ pub(crate) fn recover(
     let limits = Limits {
         open_files: config.open_segments,
         pool_bytes: config.pool_bytes,
+        shares_files: config.shares_segment_files,
     };
     let files = SegmentFiles::open(Arc::clone(&fs), limits)?;
     // Recovery can use the reserved space too.

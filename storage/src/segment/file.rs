@@ -7,10 +7,11 @@ use super::error::{Error, Hole, Result};
 use super::files::SegmentFiles;
 use super::index::SparseIndex;
 use super::opened::{Mapped, Opened};
+use super::removed::Removed;
 use super::{SegmentEnd, SegmentSpec, header};
 use crate::fs::{self, File, FsOperation, Map};
 use crate::mutex::{lock, try_lock};
-use crate::sync::{AtomicBool, AtomicU64, Mutex, Ordering};
+use crate::sync::{AtomicBool, AtomicU64, Mutex, MutexGuard, Ordering};
 use crate::{LogId, RaftIndex};
 
 /// Bytes after the end of a closed segment that are worth giving back to the disk.
@@ -24,10 +25,13 @@ pub(crate) struct Segment {
     spec: SegmentSpec,
     place: Mutex<Place>,
     frames: Mutex<Frames>,
+    /// Locked after `writing` and before `frames`.
+    pub(super) removed: Mutex<Removed>,
     /// Whether bytes were written that no sync covers. Such a file stays open, so that the kernel
     /// can report a write-back error.
     is_dirty: AtomicBool,
-    /// Held by a write until it has marked the file dirty, so that nobody closes it in between.
+    /// Held by a write until it has marked the file dirty and moved the end, so that the file is
+    /// not closed in between, and no purge erases the new frames.
     writing: Mutex<()>,
     /// One sync at a time: the second must not answer before the first has ended.
     syncing: Mutex<()>,
@@ -76,6 +80,7 @@ impl Segment {
                 maps: Vec::new(),
             }),
             frames: Mutex::new(Frames { end, index }),
+            removed: Mutex::default(),
             is_dirty: AtomicBool::new(false),
             writing: Mutex::default(),
             syncing: Mutex::default(),
@@ -124,6 +129,15 @@ impl Segment {
         self.is_dirty.load(Ordering::Acquire)
     }
 
+    pub(super) fn set_dirty(&self) {
+        self.is_dirty.store(true, Ordering::Release);
+    }
+
+    /// Keeps the writer from writing, and the file from being closed.
+    pub(super) fn lock_writing(&self) -> MutexGuard<'_, ()> {
+        lock(&self.writing)
+    }
+
     /// Syncs the frames written so far and returns their end. The name needs a separate directory
     /// sync.
     ///
@@ -167,14 +181,18 @@ impl Segment {
         let synced = open().and_then(|opened| Ok(opened.file.sync_data()?));
         if synced.is_err() {
             self.has_failed.store(true, Ordering::Release);
-            self.is_dirty.store(true, Ordering::Release);
+            self.set_dirty();
         }
         synced
     }
 
     /// Whether some of the file's space may have been given back. It is not used again then.
     pub(super) fn may_have_released(&self) -> bool {
-        self.has_unused_tail() && !self.is_whole.load(Ordering::Acquire)
+        self.has_unused_tail() && !self.is_whole()
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_whole.load(Ordering::Acquire)
     }
 
     pub(super) fn has_unused_tail(&self) -> bool {
@@ -216,13 +234,13 @@ impl Segment {
             let reason = std::io::Error::other("the segment takes no more frames");
             return Err(fs::Error::new(FsOperation::Write, self.path(), reason).into());
         }
-        let writing = lock(&self.writing);
+        let _writing = self.lock_writing();
         let opened = self.open()?;
         let start = self.end().position;
         let written = write(&*opened.file, start);
-        self.is_dirty.store(true, Ordering::Release);
-        drop(writing);
+        self.set_dirty();
         if let Err(error) = written {
+            self.note_unknown_tail();
             if error.shortage().is_some() {
                 self.set_sealed();
             } else {
@@ -248,8 +266,8 @@ impl Segment {
         frames.end = end;
     }
 
-    /// Ends the segment earlier.
-    pub(super) fn cut(&self, end: SegmentEnd) {
+    /// Moves the end back, for [`Segment::cut`].
+    pub(super) fn set_end(&self, end: SegmentEnd) {
         let mut frames = lock(&self.frames);
         frames.index.cut(&end);
         frames.end = end;
@@ -298,7 +316,7 @@ impl Segment {
     /// Gives the handle of a file that was just created.
     pub(super) fn set_opened(self: &Arc<Self>, file: Arc<dyn File>) {
         self.note_use();
-        self.is_dirty.store(true, Ordering::Release);
+        self.set_dirty();
         self.is_whole.store(true, Ordering::Release);
         lock(&self.place).opened = Some(Arc::new(Opened::new(file)));
         self.files.open_files().add(self);
@@ -441,8 +459,13 @@ impl Segment {
     /// Closes the file, and says whether no slice of it is alive any more. Only for the last owner
     /// of the segment.
     pub(super) fn is_released(&self) -> bool {
-        let mut place = lock(&self.place);
-        place.opened = None;
+        lock(&self.place).opened = None;
+        self.has_no_slices()
+    }
+
+    /// Whether no map of the file is alive.
+    pub(super) fn has_no_slices(&self) -> bool {
+        let place = lock(&self.place);
         place.maps.iter().all(|map| map.strong_count() == 0)
     }
 }

@@ -2,10 +2,11 @@
 //!
 //! Files of dropped segments move to the pool directory and are reused for new segments of the same
 //! size. Their blocks are allocated and written, so overwriting them changes no metadata. A file
-//! moves there immediately and is reused once its last slice is dropped. At startup, every file in
-//! the pool is free.
+//! moves there immediately and is reused once its last slice is dropped.
+//!
+//! A reused file keeps its old bytes, so it goes only to a log of the same [`Topic`]. Files that
+//! have no topic to go to, such as those found at startup, are removed.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,15 +14,18 @@ use super::active::ActiveSegment;
 use super::error::Result;
 use super::file::Segment;
 use super::open_files::OpenFiles;
+use super::recycled::{FreeFile, Pool, Topic};
+use super::removed::WithLeftovers;
 use super::sealed::SealedSegment;
 use super::{Generation, SegmentEnd, SegmentSpec, header};
 use crate::LogId;
 use crate::fs::{self, File, Fs};
 use crate::mutex::lock;
+use crate::purge::{Epoch, Epochs, Leftovers};
 use crate::sync::Mutex;
 
 /// The directory of files that wait for another use.
-const POOL_DIRECTORY: &str = "recycled";
+pub(crate) const POOL_DIRECTORY: &str = "recycled";
 /// Marks a file that has given some of its space back. It waits only for its readers, and is not
 /// used again.
 const SPARSE_EXTENSION: &str = "sparse";
@@ -33,6 +37,8 @@ pub(crate) struct Limits {
     pub(crate) open_files: usize,
     /// Bytes of files that may wait for another use.
     pub(crate) pool_bytes: u64,
+    /// Whether all logs count as one topic.
+    pub(crate) shares_files: bool,
 }
 
 /// The segment files of a data directory.
@@ -42,22 +48,13 @@ pub(crate) struct SegmentFiles {
     limits: Limits,
     open: OpenFiles,
     pool: Mutex<Pool>,
-}
-
-#[derive(Debug, Default)]
-struct Pool {
-    /// Files that can be given out, by size.
-    free: BTreeMap<u64, Vec<PathBuf>>,
-    free_bytes: u64,
-    /// Segments that somebody may still read.
-    retired: Vec<Arc<Segment>>,
-    /// Names in the pool are never used twice in one run.
-    next_number: u64,
+    epochs: Arc<Epochs>,
+    pub(super) with_leftovers: WithLeftovers,
 }
 
 impl SegmentFiles {
-    /// The segment files of `fs`. All files in the pool are free; what does not fit its limit is
-    /// removed.
+    /// The segment files of `fs`. The files in the pool are removed, unless all logs share files
+    /// and the pool has room for them.
     ///
     /// # Errors
     /// When the pool cannot be read.
@@ -68,6 +65,8 @@ impl SegmentFiles {
             fs,
             limits,
             pool: Mutex::default(),
+            epochs: Arc::default(),
+            with_leftovers: WithLeftovers::default(),
         };
         for entry in files.fs.list(Path::new(POOL_DIRECTORY))? {
             let path = Path::new(POOL_DIRECTORY).join(&entry.name);
@@ -80,7 +79,10 @@ impl SegmentFiles {
                 pool.next_number = pool.next_number.max(number.saturating_add(1));
             }
             if !entry.is_dir {
-                files.free(path)?;
+                let mut leftovers = Leftovers::default();
+                let file_bytes = files.fs.len(&path)?.unwrap_or(0);
+                leftovers.add(0..file_bytes, files.epochs.claim());
+                files.free(path, file_bytes, files.shared_topic(), leftovers)?;
             }
         }
         Ok(Arc::new(files))
@@ -88,6 +90,11 @@ impl SegmentFiles {
 
     pub(super) fn fs(&self) -> &Arc<dyn Fs> {
         &self.fs
+    }
+
+    /// The epochs of the data directory's purges.
+    pub(crate) fn epochs(&self) -> &Arc<Epochs> {
+        &self.epochs
     }
 
     /// Creates the file of a segment, out of the pool where it can. Neither bytes nor name are
@@ -101,8 +108,9 @@ impl SegmentFiles {
         directory: &Path,
         spec: SegmentSpec,
     ) -> fs::Result<ActiveSegment> {
-        let file = self.place(directory, spec.generation, spec.file_bytes)?;
-        self.begin(log, path_of(directory, spec.generation), spec, file)
+        let (file, leftovers) = self.place(directory, spec.generation, spec.file_bytes)?;
+        let path = path_of(directory, spec.generation);
+        self.begin(log, path, spec, file, leftovers)
     }
 
     /// Puts a file under the name of a segment, and writes nothing into it.
@@ -114,12 +122,12 @@ impl SegmentFiles {
         directory: &Path,
         generation: Generation,
         file_bytes: u64,
-    ) -> fs::Result<Arc<dyn File>> {
+    ) -> fs::Result<(Arc<dyn File>, Leftovers)> {
         self.fs.create_dir_all(directory)?;
         let path = path_of(directory, generation);
-        match self.take(file_bytes, &path)? {
-            Some(file) => Ok(file),
-            None => self.allocate(&path, file_bytes),
+        match self.take(directory, file_bytes, &path)? {
+            Some(reused) => Ok(reused),
+            None => Ok((self.allocate(&path, file_bytes)?, Leftovers::default())),
         }
     }
 
@@ -132,10 +140,11 @@ impl SegmentFiles {
         log: LogId,
         directory: &Path,
         spec: SegmentSpec,
+        leftovers: Leftovers,
     ) -> fs::Result<ActiveSegment> {
         let path = path_of(directory, spec.generation);
         match self.fs.open(&path) {
-            Ok(file) => self.begin(log, path, spec, file),
+            Ok(file) => self.begin(log, path, spec, file, leftovers),
             Err(error) => self.fs.discard_file(&path).and(Err(error)),
         }
     }
@@ -146,6 +155,7 @@ impl SegmentFiles {
         path: PathBuf,
         spec: SegmentSpec,
         file: Arc<dyn File>,
+        leftovers: Leftovers,
     ) -> fs::Result<ActiveSegment> {
         if let Err(error) = file.write_all_at(&header::encode(log, &spec), 0) {
             drop(file);
@@ -161,6 +171,7 @@ impl SegmentFiles {
             spec.start(),
         ));
         segment.set_opened(file);
+        segment.inherit(leftovers);
         Ok(ActiveSegment::new(segment))
     }
 
@@ -231,7 +242,23 @@ impl SegmentFiles {
     /// # Errors
     /// If the file cannot be moved. It then stays in place, unreferenced.
     pub(crate) fn retire(&self, segment: SealedSegment) -> fs::Result<()> {
+        let path = segment.segment().path();
+        let topic = path.parent().map(|directory| self.topic_of(directory));
+        self.retire_for(segment, topic)
+    }
+
+    /// The same for a segment whose topic may be gone. Its file is reused only if all logs share
+    /// files.
+    ///
+    /// # Errors
+    /// As [`SegmentFiles::retire`].
+    pub(crate) fn discard(&self, segment: SealedSegment) -> fs::Result<()> {
+        self.retire_for(segment, self.shared_topic())
+    }
+
+    fn retire_for(&self, segment: SealedSegment, topic: Option<Topic>) -> fs::Result<()> {
         let segment = segment.into_segment();
+        segment.claim_frames();
         let mut path = self.pool_path();
         if segment.may_have_released() {
             path.set_extension(SPARSE_EXTENSION);
@@ -240,7 +267,7 @@ impl SegmentFiles {
             Err(error) if error.is_not_found() => return Ok(()),
             moved => moved?,
         }
-        lock(&self.pool).retired.push(segment);
+        lock(&self.pool).retired.push((segment, topic));
         self.collect()
     }
 
@@ -249,25 +276,59 @@ impl SegmentFiles {
     /// # Errors
     /// When a file that does not fit into the pool cannot be removed.
     pub(crate) fn collect(&self) -> fs::Result<()> {
-        let mut unread = Vec::new();
-        {
-            let pool = &mut *lock(&self.pool);
-            for segment in std::mem::take(&mut pool.retired) {
-                // The last owner: no reader can open it or slice it again.
-                match Arc::try_unwrap(segment) {
-                    Ok(segment) if segment.is_released() => unread.push(segment.path()),
-                    Ok(segment) => pool.retired.push(Arc::new(segment)),
-                    Err(segment) => pool.retired.push(segment),
-                }
-            }
+        let unread = lock(&self.pool).take_retired(Segment::is_released);
+        for (segment, topic) in unread {
+            let path = segment.path();
+            let file_bytes = self.fs.len(&path)?.unwrap_or(0);
+            self.free(path, file_bytes, topic, segment.take_leftovers())?;
         }
-        unread.into_iter().try_for_each(|path| self.free(path))
+        Ok(())
     }
 
-    /// Whether a file of so many bytes is free for another use.
-    pub(crate) fn has_pooled(&self, file_bytes: u64) -> bool {
+    /// Deletes the files in the pool whose frames the purge of `epoch` must remove, and erases the
+    /// due leftovers of the others. A file stays while a reader may still open it. Slices do not
+    /// need its name.
+    ///
+    /// # Errors
+    /// When a file cannot be removed or written. It stays in the pool.
+    pub(crate) fn purge_pool(&self, epoch: Epoch) -> fs::Result<()> {
+        let retired = lock(&self.pool).take_retired(|segment| segment.has_due_bytes(epoch));
+        let mut result = Ok(());
+        for (segment, topic) in retired {
+            if let Err(error) = self.delete(&segment.path()) {
+                lock(&self.pool).retired.push((Arc::new(segment), topic));
+                result = Err(error);
+            }
+        }
+        let pop_due = || lock(&self.pool).pop_largest(|file| file.leftovers.has_due(epoch));
+        while let Some((file_bytes, mut file)) = pop_due() {
+            let is_obsolete = file.leftovers.are_all_due(epoch);
+            let purged = if is_obsolete {
+                self.delete(&file.path)
+            } else {
+                file.leftovers.purge(&*self.fs, &file.path, epoch)
+            };
+            if !is_obsolete || purged.is_err() {
+                lock(&self.pool).put(file_bytes, file);
+            }
+            purged?;
+        }
+        result
+    }
+
+    fn delete(&self, path: &Path) -> fs::Result<()> {
+        match self.fs.discard_file(path) {
+            Err(error) if error.is_not_found() => Ok(()),
+            deleted => deleted,
+        }
+    }
+
+    /// Whether a file of so many bytes is free for the log in `directory`.
+    pub(crate) fn has_pooled(&self, directory: &Path, file_bytes: u64) -> bool {
+        let topic = self.topic_of(directory);
         let pool = lock(&self.pool);
-        (pool.free.get(&file_bytes)).is_some_and(|files| !files.is_empty())
+        let mut files = pool.free.get(&file_bytes).into_iter().flatten();
+        files.any(|file| file.topic == topic)
     }
 
     /// Gives the space of the largest free file back to the disk; false when there is none.
@@ -275,13 +336,9 @@ impl SegmentFiles {
     /// # Errors
     /// When it cannot be removed.
     pub(crate) fn give_back(&self) -> fs::Result<bool> {
-        let largest = {
-            let pool = lock(&self.pool);
-            let mut largest_first = pool.free.iter().rev();
-            largest_first.find_map(|(len, files)| (!files.is_empty()).then_some(*len))
-        };
-        match largest.and_then(|len| self.pop(len)) {
-            Some(path) => self.fs.remove_file(&path).map(|()| true),
+        let largest = lock(&self.pool).pop_largest(|_| true);
+        match largest {
+            Some((_, file)) => self.fs.remove_file(&file.path).map(|()| true),
             None => Ok(false),
         }
     }
@@ -296,31 +353,30 @@ impl SegmentFiles {
         &self.open
     }
 
-    /// A file of the pool under its new name.
-    fn take(&self, file_bytes: u64, path: &Path) -> fs::Result<Option<Arc<dyn File>>> {
-        if !self.has_pooled(file_bytes) {
+    /// A file of the pool under its new name, which is in `directory`.
+    fn take(
+        &self,
+        directory: &Path,
+        file_bytes: u64,
+        path: &Path,
+    ) -> fs::Result<Option<(Arc<dyn File>, Leftovers)>> {
+        if !self.has_pooled(directory, file_bytes) {
             self.collect()?;
         }
-        let Some(pooled) = self.pop(file_bytes) else {
+        let topic = self.topic_of(directory);
+        let Some(pooled) = lock(&self.pool).pop(file_bytes, |file| file.topic == topic) else {
             return Ok(None);
         };
-        self.fs.rename(&pooled, path)?;
-        let opened = self.fs.open(path);
-        if opened.is_err() {
-            // It waits on, and the name is free.
-            self.fs.rename(path, &pooled)?;
-            let pool = &mut *lock(&self.pool);
-            pool.free.entry(file_bytes).or_default().push(pooled);
-            pool.free_bytes += file_bytes;
+        self.fs.rename(&pooled.path, path)?;
+        match self.fs.open(path) {
+            Ok(file) => Ok(Some((file, pooled.leftovers))),
+            Err(error) => {
+                // It waits on, and the name is free.
+                self.fs.rename(path, &pooled.path)?;
+                lock(&self.pool).put(file_bytes, pooled);
+                Err(error)
+            }
         }
-        opened.map(Some)
-    }
-
-    fn pop(&self, file_bytes: u64) -> Option<PathBuf> {
-        let pool = &mut *lock(&self.pool);
-        let path = pool.free.get_mut(&file_bytes)?.pop()?;
-        pool.free_bytes -= file_bytes;
-        Some(path)
     }
 
     fn allocate(&self, path: &Path, file_bytes: u64) -> fs::Result<Arc<dyn File>> {
@@ -345,25 +401,47 @@ impl SegmentFiles {
         };
         free.into_values()
             .flatten()
-            .try_for_each(|path| self.fs.remove_file(&path))?;
+            .try_for_each(|file| self.fs.remove_file(&file.path))?;
         Ok(bytes)
     }
 
     /// Puts a file in the pool among the free ones, or removes it.
-    fn free(&self, path: PathBuf) -> fs::Result<()> {
-        let file_bytes = self.fs.len(&path)?.unwrap_or(0);
-        if self.fs.is_recyclable(&path) {
+    fn free(
+        &self,
+        path: PathBuf,
+        file_bytes: u64,
+        topic: Option<Topic>,
+        leftovers: Leftovers,
+    ) -> fs::Result<()> {
+        if let Some(topic) = topic
+            && self.fs.is_recyclable(&path)
+        {
             let pool = &mut *lock(&self.pool);
             if file_bytes > header::BLOCK_BYTES
                 && path.extension() != Some(SPARSE_EXTENSION.as_ref())
                 && pool.free_bytes + file_bytes <= self.limits.pool_bytes
             {
-                pool.free.entry(file_bytes).or_default().push(path);
-                pool.free_bytes += file_bytes;
+                let file = FreeFile {
+                    path,
+                    topic,
+                    leftovers,
+                };
+                pool.put(file_bytes, file);
                 return Ok(());
             }
         }
         self.fs.discard_file(&path)
+    }
+
+    /// The topic of the log in `directory`.
+    fn topic_of(&self, directory: &Path) -> Topic {
+        let own = || directory.parent().unwrap_or(directory).to_owned();
+        self.shared_topic().unwrap_or_else(own)
+    }
+
+    /// The topic of all logs, if they share files.
+    fn shared_topic(&self) -> Option<Topic> {
+        self.limits.shares_files.then(Topic::new)
     }
 
     fn pool_path(&self) -> PathBuf {

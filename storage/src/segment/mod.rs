@@ -8,7 +8,7 @@
 //!   ever goes back: cutting a suffix seals the segment at its new end. So a reader's slice never
 //!   changes, and no scan meets frames of another past.
 //! - **A file in a new life has a new salt**, and frames of an old life do not decode under it. So
-//!   recycled files are not cleaned.
+//!   recycled files need no cleaning, and only a purge erases their old bytes ([`removed`]).
 //! - What is known of a segment comes from the checkpoint and the journal ([`SegmentSpec`],
 //!   [`SegmentEnd`]); the sparse index is derived and built when a read first needs it. Nothing is
 //!   opened, mapped or scanned before that, and at most a fixed number of files is open.
@@ -26,6 +26,8 @@ mod index;
 mod open_files;
 mod opened;
 mod read;
+mod recycled;
+mod removed;
 mod repair;
 mod replacement;
 mod sealed;
@@ -39,7 +41,7 @@ pub(crate) use active::ActiveSegment;
 pub(crate) use check::Lost;
 pub(crate) use error::{Error, Hole, Result};
 pub(crate) use file::Segment;
-pub(crate) use files::{Limits, SegmentFiles, next_file_bytes, path_of};
+pub(crate) use files::{Limits, POOL_DIRECTORY, SegmentFiles, next_file_bytes, path_of};
 pub(crate) use repair::{FixedPoints, lost_frames};
 pub(crate) use replacement::Replacement;
 pub(crate) use sealed::SealedSegment;

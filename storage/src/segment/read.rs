@@ -1,7 +1,9 @@
 //! Reading frames by index, by offset and by time.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use super::SegmentEnd;
 use super::error::{Error, Hole, Result};
 use super::file::Segment;
 use super::opened::Mapped;
@@ -163,6 +165,39 @@ impl Segment {
             }
         }
         Ok(None)
+    }
+
+    /// Where the frames end whose records are all below `offset`; `None` if there are no such
+    /// records. Blocks on the disk.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] when frames on the way cannot be read.
+    pub(crate) fn end_of_records_below(
+        self: &Arc<Self>,
+        offset: Offset,
+    ) -> Result<Option<SegmentEnd>> {
+        let mut walk = Walk::new(self, self.mapped()?, Touch::Any, 0, |place| {
+            place.next_offset < offset
+        });
+        let mut end = walk.place();
+        while end.next_offset < offset
+            && let Step::Frame(header, _) = walk.step()?
+            && header.next_offset() <= offset
+        {
+            end = walk.place();
+        }
+        Ok((end.next_offset > self.spec().base_offset).then_some(end))
+    }
+
+    /// The bytes of the frames with these offsets, if all records are of one size.
+    pub(crate) fn estimated_bytes(&self, offsets: Range<Offset>) -> u64 {
+        let (start, end) = (self.spec().start(), self.end());
+        let from = start.next_offset.max(offsets.start);
+        let count = end.next_offset.min(offsets.end).0.saturating_sub(from.0);
+        let all = end.next_offset.0 - start.next_offset.0;
+        let bytes = u128::from(end.position - start.position) * u128::from(count);
+        let share = bytes.checked_div(all.into()).unwrap_or(0);
+        u64::try_from(share).expect("a part of the segment's bytes")
     }
 }
 

@@ -111,6 +111,8 @@ impl Segment {
 
     fn put_in_place(self: &Arc<Self>, copy: &Replacement) -> Result<()> {
         self.rename_over(&copy.path, &copy.original)?;
+        // The copy may have leftovers that a purge has since erased in the original.
+        self.note_unknown_tail();
         let directory = copy.original.parent().unwrap_or(&copy.original);
         Ok(self.files.fs().sync_dir(directory)?)
     }

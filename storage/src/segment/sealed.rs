@@ -35,7 +35,7 @@ impl SealedSegment {
         self.segment.end()
     }
 
-    /// Ends the segment before `first_removed`. The bytes stay; nothing is ever written over them.
+    /// Ends the segment before `first_removed`. The bytes stay until a purge erases them.
     ///
     /// # Errors
     /// When the frames before it cannot be read; then nothing has changed.

@@ -13,6 +13,7 @@ const LOG: LogId = LogId(7);
 const LIMITS: Limits = Limits {
     open_files: 4,
     pool_bytes: 1 << 20,
+    shares_files: false,
 };
 
 fn directory() -> &'static Path {
@@ -495,19 +496,25 @@ fn pool_is_bounded_and_gives_way_when_the_disk_is_full() {
 }
 
 #[test]
-fn pool_is_found_again_at_start() {
+fn pool_is_found_again_at_start_only_if_all_logs_share_files() {
     let fs = SimFs::new(1);
     let before = files(&fs);
     before
         .retire(written(&before, 65536, 1, 100).seal())
         .unwrap();
-    let after = files(&fs);
+    let sharing = Limits {
+        shares_files: true,
+        ..LIMITS
+    };
+    let after = SegmentFiles::open(Arc::new(fs.clone()), sharing).unwrap();
     assert_eq!(after.pool_bytes(), 65536);
     let again = after
         .create(LOG, directory(), spec(2, 1, 0, 65536))
         .unwrap();
     after.retire(again.seal()).unwrap();
     assert_eq!(fs.files().len(), 1);
+    assert_eq!(files(&fs).pool_bytes(), 0);
+    assert_eq!(fs.files().len(), 0);
 }
 
 #[test]

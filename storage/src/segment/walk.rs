@@ -199,6 +199,11 @@ impl<'a> Walk<'a> {
         }
     }
 
+    /// What stands before the next frame.
+    pub(super) fn place(&self) -> SegmentEnd {
+        self.at
+    }
+
     /// Where the walk is.
     pub(super) fn position(&self) -> u64 {
         self.at.position

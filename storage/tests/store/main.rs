@@ -12,6 +12,7 @@ mod history;
 mod live;
 mod model;
 mod property;
+mod purge;
 mod recovery;
 mod repair;
 mod workload;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use highwater_storage::fs::SimFs;
 use highwater_storage::{
-    LogId, LogSpec, Opened, Pressure, RaftIndex, Result, Store, Term, Ticket, Turn,
+    Frame, FrameKind, LogId, LogSpec, Opened, Pressure, RaftIndex, Result, Store, Term, Ticket,
+    Turn,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -93,6 +94,25 @@ impl Workload {
             .iter()
             .map(|(id, live)| (*id, live.contents.clone()))
             .collect()
+    }
+
+    /// The frames of all logs, but for the trimmed ones.
+    pub(crate) fn live_frames(&self) -> Vec<Frame> {
+        let mut all = Vec::new();
+        for live in self.logs.values() {
+            let mut frames = recovery::frames_of(&live.log);
+            frames.retain(|frame| frame.next_offset() > live.log.log_start());
+            all.append(&mut frames);
+        }
+        all
+    }
+
+    /// The batches that were deleted, trimmed or truncated since the store was opened.
+    pub(crate) fn removed_batches(&self) -> Vec<Frame> {
+        let live = self.live_frames();
+        let appended = self.model.logs.values().flat_map(LogModel::appended);
+        let is_removed = |frame: &Frame| frame.kind == FrameKind::Batch && !live.contains(frame);
+        appended.filter(is_removed).collect()
     }
 
     /// Does `turns` turns, with what goes on between them; up to the first error of the disk.

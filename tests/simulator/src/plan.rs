@@ -373,6 +373,8 @@ impl Plan {
             head_bytes: *chance.pick(&[0, 512, 4 << 10]),
             open_segments: *chance.pick(&[2, 64]),
             pool_bytes: *chance.pick(&[0, 256 << 10]),
+            // No run purges, and shared files are reused more often.
+            shares_segment_files: true,
             inline_snapshot_bytes: *chance.pick(&[64, 4 << 10]),
             max_payload_bytes: 1 << 20,
         }

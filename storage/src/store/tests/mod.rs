@@ -10,6 +10,7 @@ mod inspect;
 mod next_file;
 mod order;
 mod pressure;
+mod purge;
 mod put_back;
 mod range_repair;
 mod recovery;
