@@ -10,6 +10,7 @@ mod groups;
 mod listeners;
 mod memory;
 mod metrics;
+mod purge;
 mod raw_call;
 mod serving;
 mod subscription;

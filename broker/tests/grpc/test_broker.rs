@@ -106,6 +106,12 @@ impl TestBroker {
 
     /// Stops the broker and starts it again on the same data.
     pub(crate) async fn restart(self) -> Self {
+        self.restart_with(|_| {}).await
+    }
+
+    /// The same with other settings.
+    pub(crate) async fn restart_with(mut self, change: impl FnOnce(&mut Config)) -> Self {
+        change(&mut self.config);
         drop(self.channel);
         self.broker.shutdown().await;
         let broker = Broker::start(self.config.clone()).await.unwrap();

@@ -147,9 +147,19 @@ settings! {
         /// work on a full disk.
         pub reserve_bytes: u64 = highwater_storage::Config::default().reserve_bytes, in 0..=1 << 40;
         /// Total size of the segment files that are kept for reuse, because writing into a recycled
-        /// file is cheaper than growing a new file. The files are released when the disk runs low
-        /// on free space.
+        /// file is cheaper than growing a new file. Only the same topic reuses a file. The files
+        /// are released when the disk runs low on free space.
         pub pool_bytes: u64 = highwater_storage::Config::default().pool_bytes, in 0..=1 << 50;
+        /// Time within which the bytes of deleted, trimmed and compacted records leave this
+        /// broker's files. A busy broker overwrites most of them within the default time, so a
+        /// shorter time costs extra writes and checkpoints. With 0, the broker never purges, and
+        /// any topic may reuse the segment files of another.
+        pub purge_ms: u64 = 600_000, in 0..=30 * 86_400_000;
+        /// If a segment holds both trimmed and live records, a purge copies the live records to a
+        /// new file, unless they exceed about this size. The trimmed records then stay until more
+        /// of the segment is removed. Retention often ends within a follower's segment, so a higher
+        /// limit makes followers write more.
+        pub purge_copy_bytes: u64 = 64 << 20, in 0..=1 << 40;
     }
 }
 
@@ -180,6 +190,7 @@ impl StorageConfig {
             min_free_bytes: self.min_free_bytes,
             reserve_bytes: self.reserve_bytes,
             pool_bytes: self.pool_bytes,
+            shares_segment_files: self.purge_ms == 0,
             ..highwater_storage::Config::default()
         }
     }

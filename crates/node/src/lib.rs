@@ -24,6 +24,7 @@ mod journal_mark;
 mod leadership;
 mod live_config;
 mod peer_queries;
+mod purger;
 mod queue_controls;
 mod queue_retention;
 mod reassignment;

@@ -63,6 +63,7 @@ pub(super) struct Running {
     transaction_metrics: metrics::Transactions,
     compaction_metrics: metrics::Compaction,
     scrub_metrics: metrics::Scrub,
+    purge_metrics: metrics::Purge,
     tasks: Tasks,
     engine: Engine,
 }
@@ -136,6 +137,7 @@ impl Running {
             transaction_metrics: metrics.transactions.clone(),
             compaction_metrics: metrics.compaction.clone(),
             scrub_metrics: metrics.scrub.clone(),
+            purge_metrics: metrics.purge.clone(),
             shards,
             store,
         };
@@ -309,6 +311,7 @@ impl Running {
         self.look_after_bucket(&health);
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
         self.start_cleaner(Arc::clone(&compaction));
+        self.start_purger();
         let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
         let (peers, store) = (self.peers.clone(), Arc::clone(&self.store));
         self.tasks.spawn(live_config::follow(

@@ -10,6 +10,7 @@ mod catalog;
 mod compaction;
 mod logins;
 mod peers;
+mod purge;
 mod records;
 mod remote;
 mod requests;
@@ -23,6 +24,7 @@ pub use compaction::Compaction;
 use highwater_consensus::Instruments;
 pub(crate) use logins::Logins;
 pub use peers::Peers;
+pub use purge::Purge;
 pub use records::Records;
 pub use remote::Remote;
 pub(crate) use requests::OpenStream;
@@ -46,6 +48,8 @@ pub struct Metrics {
     pub compaction: Compaction,
     /// Scrubbing and repairs.
     pub scrub: Scrub,
+    /// The purge of removed records.
+    pub purge: Purge,
     /// Object storage.
     pub remote: Remote,
     /// The shards, the journal and checkpoints.
@@ -73,6 +77,7 @@ impl Metrics {
             transactions,
             compaction: Compaction::new(catalog),
             scrub: Scrub::new(catalog),
+            purge: Purge::new(catalog),
             remote: Remote::new(catalog),
             raft,
             peers,

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::Running;
 use crate::cleaner::Cleaner;
 use crate::leadership::Handovers;
+use crate::purger::Purger;
 use crate::queue_controls::QueueControls;
 use crate::reassignment::Reassigner;
 use crate::replica_repair::{RangeRepairs, ReplicaRepair};
@@ -120,6 +121,21 @@ impl Running {
             throttle,
         };
         self.tasks.spawn_until(|stop| cleaner.run(stop));
+    }
+
+    pub(super) fn start_purger(&self) {
+        let storage = &self.config.storage;
+        if storage.purge_ms == 0 {
+            return;
+        }
+        let purger = Purger {
+            limit: Duration::from_millis(storage.purge_ms),
+            max_copy_bytes: storage.purge_copy_bytes,
+            store: Arc::clone(&self.store),
+            shards: self.shards.clone(),
+            metrics: self.purge_metrics.clone(),
+        };
+        self.tasks.spawn_until(|stop| purger.run(stop));
     }
 
     pub(super) fn look_after_broker(&self, health: &Arc<Health>, removed: &CancellationToken) {
