@@ -172,7 +172,7 @@ impl Segment {
 
     /// Leaves the leftovers alone while a reader may have a slice of them.
     fn erase_due(self: &Arc<Self>, epoch: Epoch) -> Result<()> {
-        if self.next_due_piece(epoch, 0).is_none() {
+        if !lock(&self.removed).leftovers.has_due(epoch) {
             return Ok(());
         }
         let was_cut = lock(&self.removed).was_cut;
@@ -191,6 +191,7 @@ impl Segment {
             }
             position = erased_until;
         }
+        // Leftovers that frames have overwritten are not gone before this sync either.
         self.sync()?;
         lock(&self.removed).leftovers.forget_due(epoch);
         if !was_open {
@@ -214,8 +215,8 @@ impl Segment {
     }
 
     fn next_due_piece(&self, epoch: Epoch, position: u64) -> Option<Range<u64>> {
-        let mut removed = lock(&self.removed);
-        removed.leftovers.note_overwritten(self.end().position);
-        removed.leftovers.next_due_piece(epoch, position)
+        let removed = lock(&self.removed);
+        let after_frames = position.max(self.end().position);
+        removed.leftovers.next_due_piece(epoch, after_frames)
     }
 }

@@ -11,7 +11,10 @@ use crate::workload::Workload;
 
 /// Workloads for each seed of the crash tests.
 const WORKLOADS: u64 = 15;
-/// Of those, so many crash after every step of a purge.
+/// Workloads that every run includes. In 120 and 162, a deleted log's directory is removed without
+/// a sync. In 430, unsynced frames overwrite leftovers.
+const RARE_WORKLOADS: [u64; 3] = [120, 162, 430];
+/// Of the others, so many crash after every step of a purge.
 const CRASHING_WORKLOADS: u64 = 1;
 
 fn workload_seeds(count: u64) -> std::ops::Range<u64> {
@@ -56,7 +59,7 @@ fn purge(workload: &mut Workload, mut after_advance: impl FnMut(&mut Workload)) 
 #[test]
 fn no_removed_batch_is_on_the_disk_after_a_purge() {
     let mut checked = 0;
-    for seed in workload_seeds(WORKLOADS) {
+    for seed in workload_seeds(WORKLOADS).chain(RARE_WORKLOADS) {
         let _told = Told(format!("workload seed {seed}"));
         let mut workload = Workload::new(seed);
         for round in 0..3 {
