@@ -123,7 +123,7 @@ impl Running {
         self.tasks.spawn_until(|stop| cleaner.run(stop));
     }
 
-    pub(super) fn start_purger(&self) {
+    fn start_purger(&self) {
         let storage = &self.config.storage;
         if storage.purge_ms == 0 {
             return;
@@ -157,6 +157,7 @@ impl Running {
             peers: self.peers.clone(),
         };
         self.tasks.spawn_until(|stop| room.run(stop));
+        self.start_purger();
         let (store, hosted) = (Arc::clone(&self.store), Arc::clone(&self.hosted));
         let trimming = crate::trim_ahead::run(store, hosted, self.peers.clone());
         self.tasks.spawn(trimming);
