@@ -10,7 +10,7 @@
 //! - `transport` routes a shard's outgoing messages to each broker's `outbox`, which drops messages
 //!   when it is full.
 //! - `connection` keeps the connection to one broker and empties its outbox into it; `supervisor`
-//!   keeps the links, and `senders` has the threads that they run on.
+//!   keeps the links.
 //! - `incoming` checks what arrives and hands it to the shards. `wire` is the form of messages on
 //!   the network, and `pieces` that of large snapshots.
 //! - `speaker` checks a peer's claimed identity against its certificate, if TLS is on.
@@ -40,7 +40,6 @@ mod outbox;
 mod pieces;
 mod room;
 mod routes;
-mod senders;
 mod shared;
 mod speaker;
 mod stopping;

@@ -13,7 +13,6 @@ use tokio_util::task::TaskTracker;
 use super::connection::PeerConnection;
 use super::outbox::{Lane, Outbox};
 use super::routes::Address;
-use super::senders::Senders;
 use super::shared::{Groups, Outboxes, Shared};
 
 /// See the module's documentation.
@@ -22,7 +21,6 @@ pub(super) struct Supervisor {
     groups: Arc<dyn Groups>,
     links: HashMap<BrokerId, Running>,
     tasks: TaskTracker,
-    senders: Senders,
     last: Arc<ClusterImage>,
 }
 
@@ -40,7 +38,6 @@ impl Supervisor {
             groups,
             links: HashMap::new(),
             tasks: TaskTracker::new(),
-            senders: Senders::new(),
             last: Arc::default(),
         }
     }
@@ -136,7 +133,7 @@ impl Supervisor {
         self.shared.outboxes.store(Arc::new(outboxes));
         // Start a link only after its outbox is published, so that it misses no announcement.
         for link in new {
-            self.tasks.spawn_on(link, &self.senders.assign());
+            self.tasks.spawn(link);
         }
         let others: Vec<_> = others.into_keys().collect();
         self.shared.clock.set_others(&others);
