@@ -65,16 +65,29 @@ class Searcher:
         return values, scanned_bytes
 
 
-def wait_for_index(data: Path) -> int:
-    """Waits until the index has stopped growing, and returns its size."""
+def size_of(folder: Path) -> int:
+    sizes = subprocess.run(["du", "-sb", folder], capture_output=True, check=False)
+    return int((sizes.stdout.split() or [0])[0])
+
+
+def wait_for_index(data: Path, quiet_seconds: float) -> int:
+    """Waits until the index has not grown for `quiet_seconds`, and returns its size."""
     size = -1
     while True:
-        time.sleep(2.5)
+        time.sleep(quiet_seconds)
         before = size
-        sizes = subprocess.run(["du", "-sb", data / "index"], capture_output=True, check=False)
-        size = int((sizes.stdout.split() or [0])[0])
+        size = size_of(data / "index")
         if size == before:
             return size
+
+
+def wait_for_eviction(data: Path) -> int:
+    """Waits until most records are only in object storage, and returns the size of the others."""
+    deadline = time.monotonic() + 600
+    while (size := size_of(data / "topics")) > LARGE_BYTES // 4:
+        assert time.monotonic() < deadline, f"{size} bytes are still on the broker's disk"
+        time.sleep(1)
+    return size
 
 
 def beside_duckdb(broker: Broker, searcher: Searcher, rows: Path, pairs: int) -> Iterator[Figure]:
@@ -102,7 +115,7 @@ def indexing(broker: Broker, folder: Path, keyed: Path, pairs: int) -> Figure:
         before = broker.cpu_seconds()
         for _ in range(COPIES):
             broker.kcat(f"-P -t {topic} -K |", keyed)
-        wait_for_index(folder / "data")
+        wait_for_index(folder / "data", 2.5)
         seconds = broker.cpu_seconds() - before
         broker.highwater(f"topic delete {topic} --yes")
         return json.dumps({"seconds": seconds})
@@ -119,7 +132,7 @@ def loaded_bytes(broker: Broker) -> float:
 
 
 def rare_key(broker: Broker, searcher: Searcher, folder: Path, keyed: Path) -> dict[str, Any]:
-    configs = f"-c search.index=true -c local.retention.bytes={32 * MIB}"
+    configs = f"-c search.index=true -c segment.bytes={32 * MIB} -c local.retention.bytes={MIB}"
     broker.highwater(f"topic create large -p {PARTITIONS} {configs}")
     rare = folder / "rare"
     rare.write_text("rare|{}\n")
@@ -128,8 +141,11 @@ def rare_key(broker: Broker, searcher: Searcher, folder: Path, keyed: Path) -> d
         broker.kcat("-P -t large -K |", keyed)
         if copy in (copies // 4, copies // 2, copies - 1):
             broker.kcat("-P -t large -K |", rare)
-    index_bytes = wait_for_index(folder / "data")
-    figures: dict[str, Any] = {"index MiB": index_bytes / MIB}
+    figures: dict[str, Any] = {
+        "local MiB": wait_for_eviction(folder / "data") / MIB,
+        # Indexing a file's worth of evicted records takes many seconds.
+        "index MiB": wait_for_index(folder / "data", 30) / MIB,
+    }
     for name, condition in [("index", "_key = 'rare'"), ("scan", "_key LIKE 'rare'")]:
         loaded = loaded_bytes(broker)
         began = time.monotonic()
@@ -152,7 +168,11 @@ def main(pairs: int) -> None:
         with scratch() as own, started(own) as broker:
             report(beside_duckdb(broker, Searcher(broker, folder), rows, pairs))
             report([indexing(broker, own, keyed, pairs)])
-        with scratch() as own, started(own, f"remote.url={own}/bucket") as broker:
+        with (
+            scratch() as own,
+            scratch() as bucket,
+            started(own, f"remote.url={bucket}") as broker,
+        ):
             print(json.dumps(rare_key(broker, Searcher(broker, folder), own, keyed), indent=2))
 
 
