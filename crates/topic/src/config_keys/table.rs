@@ -121,7 +121,8 @@ pub(super) static SEARCH_INDEX: Key = Key {
     name: "search.index",
     broker_name: None,
     documentation: "Whether each replica keeps an index of keys and timestamps. A search for a key \
-                    or a range of `_timestamp` then reads only the parts of the log that can match.",
+                    or a range of `_timestamp` then reads only the parts of the log that can \
+                    match.",
     kind: Kind::Flag,
     effect: Effect::Honoured {
         get: |config| Value::Flag(config.has_search_index),
