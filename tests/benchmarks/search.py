@@ -67,7 +67,7 @@ class Searcher:
 
 def size_of(folder: Path) -> int:
     sizes = subprocess.run(["du", "-sb", folder], capture_output=True, check=False)
-    return int((sizes.stdout.split() or [0])[0])
+    return int((sizes.stdout.split() or [b"0"])[0])
 
 
 def wait_for_index(data: Path, quiet_seconds: float) -> int:
