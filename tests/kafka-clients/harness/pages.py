@@ -1,7 +1,8 @@
 """Plays a page of the manual in one shell, and compares the output with the page.
 
 An `sh` block is a command that prints nothing. In a `console` block, commands begin with `$ `, and
-`...` in their output stands for any text. A `toml` block is only shown.
+`...` in their output stands for any text. A `toml` block is only shown, and
+`tests/tests/samples.rs` checks the `rust` blocks.
 """
 
 import os
@@ -57,7 +58,7 @@ def steps(page: str) -> Iterator[Step]:
         if kind == "console":
             for step in re.split(r"(?m)^\$ ", block)[1:]:
                 yield Step(*step.split("\n", 1))
-        elif kind != "toml":
+        elif kind not in ("toml", "rust"):
             assert kind == "sh", f"this block would not be played:\n{block}"
             if not block.startswith("cargo build"):
                 yield Step(block)
