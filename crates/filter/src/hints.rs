@@ -241,7 +241,8 @@ mod tests {
     #[test]
     fn only_what_every_match_has_is_a_hint() {
         let keys = |condition: &str| filter(condition).hints().key_hashes;
-        let (a, b) = (key_hash(b"a"), key_hash(b"b"));
+        let a = key_hash(b"a");
+        let b = key_hash(b"b");
         assert_eq!(keys("total > 1 AND _key IN ('a', 'b')"), Some(vec![a, b]));
         assert_eq!(keys("_key = 'a' OR _key = 'b'"), Some(vec![a, b]));
         for any_key in [
@@ -258,7 +259,8 @@ mod tests {
             assert_eq!(keys(any_key), None, "{any_key}");
         }
         let times = |condition: &str| filter(condition).hints().timestamps_ms;
-        let (first, second) = ("'1970-01-01 00:00:01'", "TIMESTAMP '1970-01-01 00:00:02'");
+        let first = "'1970-01-01 00:00:01'";
+        let second = "TIMESTAMP '1970-01-01 00:00:02'";
         let between = format!("_timestamp BETWEEN {first} AND {second}");
         assert_eq!(times(&between), 1000..=2000);
         assert_eq!(times(&format!("{first} < _timestamp")), 1000..=i64::MAX);

@@ -276,7 +276,8 @@ impl Scanner {
         });
         let is_too_large = passes && memory_bytes(record) > self.settings.max_record_bytes;
         if is_too_large && self.settings.skips_unreadable {
-            let (partition, offset) = (self.settings.partition, record.offset);
+            let partition = self.settings.partition;
+            let offset = record.offset;
             self.note(format!(
                 "skipped in partition {partition}: the record at offset {offset} takes too much \
                  memory"

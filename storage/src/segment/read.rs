@@ -191,7 +191,8 @@ impl Segment {
 
     /// The bytes of the frames with these offsets, if all records are of one size.
     pub(crate) fn estimated_bytes(&self, offsets: Range<Offset>) -> u64 {
-        let (start, end) = (self.spec().start(), self.end());
+        let start = self.spec().start();
+        let end = self.end();
         let from = start.next_offset.max(offsets.start);
         let count = end.next_offset.min(offsets.end).0.saturating_sub(from.0);
         let all = end.next_offset.0 - start.next_offset.0;

@@ -185,7 +185,8 @@ impl Indexer {
         while builder.next_offset() < offsets.end && !builder.is_full() {
             let loaded = Arc::new(Notify::new());
             let watch = partition.shared.watch(Arc::clone(&loaded));
-            let (partition, view) = (Arc::clone(partition), schemas.clone());
+            let partition = Arc::clone(partition);
+            let view = schemas.clone();
             let began = Instant::now();
             let read = move || {
                 let step = read_into(&mut builder, &partition, Offset(offsets.end), &view);
