@@ -1,12 +1,16 @@
 //! Atomic commits of a member's input offsets and output records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use highwater_proto::{Offset, Reason, TopicPartition};
 
 use super::membership::{Owned, is_removal};
 use super::{GroupConsumer, MemberHandle, Offsets};
 use crate::{ConsumedRecord, Error, ProducerBuilder, Record, StartOffset, TransactionalProducer};
+
+/// How long closing waits for the markers of the last commit.
+const MARKER_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The state of [`GroupConsumer::commit_and_produce`].
 #[derive(Debug, Default)]
@@ -142,6 +146,18 @@ impl GroupConsumer {
                 Err(error)
             }
         }
+    }
+
+    /// Waits until the output of the last commit is visible. A commit in one request is answered
+    /// before its markers are written, and the producer's next commit is not answered until they are.
+    pub(super) async fn await_markers(&mut self) {
+        let state = self.exactly_once.as_ref().filter(|it| !it.is_in_doubt);
+        let Some(producer) = state.and_then(|state| state.producer.as_ref()) else {
+            return;
+        };
+        let commit_nothing = async { producer.transaction().await?.commit().await };
+        // The markers are written in any case, so a failure loses nothing.
+        drop(tokio::time::timeout(MARKER_PATIENCE, commit_nothing).await);
     }
 
     /// Seeks back to the input of a call that failed, so that no later call commits that input

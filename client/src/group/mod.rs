@@ -367,10 +367,13 @@ impl GroupConsumer {
     /// removed from the group, and can commit too. The partitions of a static member stay reserved
     /// for it until its session times out, except those that are already due to others.
     ///
+    /// After [`GroupConsumer::commit_and_produce`], it waits until consumers can read the output.
+    ///
     /// # Errors
     /// The commit failed, or the member was removed from the group since the last `recv`. It leaves
     /// anyway, if it can reach the coordinator.
     pub async fn close(mut self) -> Result<(), Error> {
+        self.await_markers().await;
         let committed = self.give_up_all().await;
         leave(self.presence, self.heartbeats).await;
         committed

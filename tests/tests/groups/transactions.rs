@@ -354,6 +354,23 @@ async fn commit_and_produce_commits_input_and_output_together() {
 }
 
 #[tokio::test]
+async fn the_output_is_visible_once_the_consumer_is_closed() {
+    let values = ["a"; 10];
+    let stage = Stage::filled(1, &values).await;
+    stage.topic(OUTPUT, 1).await;
+    let admin = stage.client.admin();
+    for count in 1..=values.len() as u64 {
+        let mut consumer = stage.group().exactly_once().build().await.unwrap();
+        receive(&mut consumer, 1).await;
+        let output = [Record::to(OUTPUT).value("b")];
+        assert!(consumer.commit_and_produce(output).await.unwrap());
+        consumer.close().await.unwrap();
+        let end = admin.find_offset(OUTPUT, 0, StartOffset::Latest).await;
+        assert_eq!(end.unwrap().offset, Offset(count));
+    }
+}
+
+#[tokio::test]
 async fn a_loop_that_ignores_an_error_gets_the_same_input_again() {
     let stage = Stage::filled(1, &["a", "b"]).await;
     stage.topic(OUTPUT, 1).await;
