@@ -2,6 +2,7 @@
 
 mod call;
 mod indexer;
+mod tier_loads;
 
 use std::ops::Range;
 use std::sync::Arc;

@@ -120,6 +120,15 @@ impl Scanner {
         }
     }
 
+    /// Counts all offsets as searched that come before `offsets` in the direction of the search.
+    pub fn advance_to(&mut self, offsets: &Range<u64>) {
+        if self.settings.is_backward {
+            self.left.end = offsets.end.clamp(self.left.start, self.left.end);
+        } else {
+            self.left.start = offsets.start.clamp(self.left.start, self.left.end);
+        }
+    }
+
     /// Gives up the offsets below `log_start`, whose records are deleted.
     pub fn skip_deleted(&mut self, log_start: u64) {
         self.left.start = log_start.clamp(self.left.start, self.left.end);

@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use highwater_cluster::api_error;
 use highwater_machines::{HostedPartition, unknown_topic};
-use highwater_partition::TierError;
 use highwater_proto::batch::BadBatch;
 use highwater_proto::{ApiError, Reason, v1};
 use highwater_search::index::{BLOCK_BYTES, Lookup};
 use highwater_search::{Interruption, Scanner};
 use highwater_storage::Offset;
-use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use super::Searcher;
+use super::tier_loads::TierLoads;
 use crate::isolation::{FilteredBy, Isolation};
 use crate::schemas::SchemaView;
 use crate::stored_batches::{StoredBatches, stored_header};
@@ -55,8 +54,15 @@ impl Call<'_> {
                 }
                 wait_until = self.deadline;
             }
-            let outcome;
-            (scanner, outcome) = self.step(scanner, wait_until).await?;
+            let outcome = match self.next_piece(&mut scanner, wait_until).await {
+                Ok(Some(piece)) => {
+                    let interruption;
+                    (scanner, interruption) = self.scan(scanner, piece).await?;
+                    self.handle(interruption, wait_until).await
+                }
+                Ok(None) => Ok(()),
+                Err(error) => Err(error),
+            };
             match outcome {
                 Ok(()) => {}
                 // The next call begins at this failure, and reports it if it persists.
@@ -67,31 +73,34 @@ impl Call<'_> {
         Ok(scanner)
     }
 
-    /// Searches one piece. The outer error means that the scanner is lost.
-    async fn step(
-        &mut self,
+    /// Searches one piece on the search threads, which take the scanner and give it back.
+    async fn scan(
+        &self,
         mut scanner: Scanner,
-        wait_until: Instant,
-    ) -> Result<(Scanner, Result<(), ApiError>), ApiError> {
-        let piece = match self.next_piece(&mut scanner, wait_until).await {
-            Ok(Some(piece)) => piece,
-            nothing => return Ok((scanner, nothing.map(drop))),
-        };
+        piece: Piece,
+    ) -> Result<(Scanner, Option<Interruption>), ApiError> {
         let schemas = self.schemas.clone();
         let deadline = self.deadline.into_std();
         let scan = move || {
             let is_late = || std::time::Instant::now() >= deadline;
             let scanned = scanner.scan(piece.stored.batches, piece.offsets, &schemas, is_late);
-            (scanner, scanned)
+            (scanner, scanned.err())
         };
-        let (scanner, scanned) = self.searcher.threads.run(scan).await?;
-        let outcome = match scanned {
-            Ok(()) => Ok(()),
-            Err(Interruption::StaleSchemas) => self.schemas.update(wait_until).await,
-            Err(Interruption::BadBatch(bad)) => Err(unreadable(&bad)),
-            Err(Interruption::TooLarge(offset)) => Err(too_large(offset)),
-        };
-        Ok((scanner, outcome))
+        self.searcher.threads.run(scan).await
+    }
+
+    /// Succeeds if the search can go on.
+    async fn handle(
+        &mut self,
+        interruption: Option<Interruption>,
+        wait_until: Instant,
+    ) -> Result<(), ApiError> {
+        match interruption {
+            None => Ok(()),
+            Some(Interruption::StaleSchemas) => self.schemas.update(wait_until).await,
+            Some(Interruption::BadBatch(bad)) => Err(unreadable(&bad)),
+            Some(Interruption::TooLarge(offset)) => Err(too_large(offset)),
+        }
     }
 
     /// `None` if the scanner has passed offsets that need no reading, or if the log has changed.
@@ -105,11 +114,10 @@ impl Call<'_> {
             return Ok(None);
         }
         let wanted = self.next_to_read(scanner.left()).await?;
+        scanner.advance_to(&wanted);
         let reading = if self.request.backward {
-            scanner.pass(wanted.end..wanted.end);
             self.read_last(wanted.clone(), wait_until).await
         } else {
-            scanner.pass(wanted.start..wanted.start);
             self.read_first(wanted.clone(), wait_until).await
         };
         match reading {
@@ -168,8 +176,7 @@ impl Call<'_> {
             let stored = StoredBatches::default();
             return Ok(Piece { stored, offsets });
         }
-        let loaded = Arc::new(Notify::new());
-        let _watch = self.partition.shared.watch(Arc::clone(&loaded));
+        let loads = TierLoads::watch(&self.partition);
         loop {
             let reading = self.searcher.reader.read_isolated(
                 &self.partition,
@@ -181,10 +188,8 @@ impl Call<'_> {
                 let offsets = offsets.start..stored.next_offset.0.min(offsets.end);
                 return Ok(Piece { stored, offsets });
             }
-            let waited = timeout_at(by, loaded.notified()).await;
-            if waited.is_err() || Instant::now() >= by {
-                return Err(api_error::of_tier(&TierError::Loading));
-            }
+            let waited = loads.wait(by).await;
+            waited.map_err(|error| api_error::of_tier(&error))?;
         }
     }
 

@@ -16,11 +16,11 @@ use highwater_proto::task::spawn_blocking;
 use highwater_search::StaleSchemas;
 use highwater_search::index::{BLOCK_BYTES, Builder, IndexDirectory, remove_other_directories};
 use highwater_storage::Offset;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
+use super::tier_loads::TierLoads;
 use super::{Searcher, index_directory};
 use crate::schemas::SchemaView;
 
@@ -183,8 +183,7 @@ impl Indexer {
         let mut builder = Builder::new(offsets.start, max_bytes as usize);
         let mut schemas = SchemaView::new(&self.searcher.schemas, None);
         while builder.next_offset() < offsets.end && !builder.is_full() {
-            let loaded = Arc::new(Notify::new());
-            let watch = partition.shared.watch(Arc::clone(&loaded));
+            let loads = TierLoads::watch(partition);
             let partition = Arc::clone(partition);
             let view = schemas.clone();
             let began = Instant::now();
@@ -196,13 +195,13 @@ impl Indexer {
             (builder, step) = spawn_blocking(read).await?;
             let outcome = match step {
                 Ok(Step::Advanced) => {
-                    drop(watch);
+                    drop(loads);
                     sleep(began.elapsed()).await;
                     Ok(())
                 }
                 Ok(Step::NeedsTier) => {
-                    let waited = timeout(PATIENCE, loaded.notified()).await;
-                    waited.map_err(|_| TierError::Loading.into())
+                    let waited = loads.wait(Instant::now() + PATIENCE).await;
+                    waited.map_err(Failure::from)
                 }
                 Ok(Step::NeedsSchemas) => {
                     let updated = schemas.update(Instant::now() + PATIENCE).await;
