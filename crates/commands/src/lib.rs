@@ -17,6 +17,7 @@ mod config_value;
 mod confirm;
 pub mod context;
 mod dead_record;
+mod diagnosis_table;
 pub mod embedded;
 pub mod exit_status;
 pub mod explain;
@@ -39,7 +40,6 @@ mod selection;
 mod text_file;
 pub mod tls_options;
 pub mod topic_names;
-mod verdict_table;
 mod view;
 mod wrong_port;
 

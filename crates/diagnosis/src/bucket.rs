@@ -2,7 +2,7 @@
 
 use highwater_client::{Finding, FindingReason};
 
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::{PartitionFacts, ReplicaHealth};
 use crate::partition::text;
 
@@ -16,7 +16,7 @@ pub(crate) fn failure(facts: &PartitionFacts) -> Option<&Finding> {
 }
 
 /// The leader has evicted records, and does not get them back.
-pub(crate) fn unreadable(facts: &PartitionFacts) -> Option<Verdict> {
+pub(crate) fn unreadable(facts: &PartitionFacts) -> Option<Diagnosis> {
     let evicted_below = facts.evicted_below;
     let leader = facts.leader.filter(|_| facts.start < evicted_below)?;
     let own = format!("of partition {} of topic {} ", facts.partition, facts.topic);
@@ -28,11 +28,11 @@ pub(crate) fn unreadable(facts: &PartitionFacts) -> Option<Verdict> {
          only in the bucket: {}",
         text(lost.or_else(|| failure(facts))?)
     );
-    Some(Verdict::new(Cause::BucketFailing, why))
+    Some(Diagnosis::new(Cause::BucketFailing, why))
 }
 
 /// It has never had a leader, and a broker of its replicas cannot go on with a restore.
-pub(crate) fn stuck_restore(facts: &PartitionFacts) -> Option<Verdict> {
+pub(crate) fn stuck_restore(facts: &PartitionFacts) -> Option<Diagnosis> {
     let mut replicas = facts.replicas.iter();
     if facts.epoch > 0 || replicas.any(|one| one.health == ReplicaHealth::Leads) {
         return None;
@@ -41,5 +41,5 @@ pub(crate) fn stuck_restore(facts: &PartitionFacts) -> Option<Verdict> {
     let mut findings = facts.leader_findings.iter().chain(of_followers);
     let stuck = findings.find(|one| one.is(FindingReason::RemoteRestoreStuck))?;
     let why = format!("it has no leader yet, and {}", text(stuck));
-    Some(Verdict::new(Cause::RestoreStuck, why))
+    Some(Diagnosis::new(Cause::RestoreStuck, why))
 }

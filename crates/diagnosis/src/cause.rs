@@ -315,7 +315,7 @@ impl Cause {
 
 /// The diagnosis of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Verdict {
+pub(crate) struct Diagnosis {
     /// The cause of its state.
     pub(crate) cause: Cause,
     /// The same as a sentence, with what can be done.
@@ -324,7 +324,7 @@ pub(crate) struct Verdict {
     pub(crate) progress: Progress,
 }
 
-impl Verdict {
+impl Diagnosis {
     pub(crate) fn new(cause: Cause, explanation: impl Into<String>) -> Self {
         Self {
             cause,

@@ -4,12 +4,12 @@
 use highwater_client::TopicPartition;
 
 use crate::age::span_of;
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::GroupFacts;
 use crate::group::name;
 
-/// The verdict that holds for the whole group, if there is one.
-pub(crate) fn explain_group(group: &GroupFacts) -> Option<Verdict> {
+/// The diagnosis that holds for the whole group, if there is one.
+pub(crate) fn explain_group(group: &GroupFacts) -> Option<Diagnosis> {
     let protocol_type = group.classic_protocol_type.as_deref()?;
     if group.is_rebalancing {
         return Some(explain_rebalance(group));
@@ -19,27 +19,27 @@ pub(crate) fn explain_group(group: &GroupFacts) -> Option<Verdict> {
             "the group is stable; its protocol type is \"{protocol_type}\", so only its members \
              know what they are assigned"
         );
-        Verdict::new(Cause::OpaqueProtocol, why)
+        Diagnosis::new(Cause::OpaqueProtocol, why)
     })
 }
 
-/// The verdict for a partition that members subscribe to and the group's leader gave to none.
-pub(crate) fn explain_unassigned(group: &GroupFacts, place: &TopicPartition) -> Option<Verdict> {
+/// The diagnosis for a partition that members subscribe to and the group's leader gave to none.
+pub(crate) fn explain_unassigned(group: &GroupFacts, place: &TopicPartition) -> Option<Diagnosis> {
     group.classic_protocol_type.as_ref()?;
     let members = &group.members;
     let is_wanted = members.iter().any(|one| one.topics.contains(&*place.topic));
     let is_assigned = members.iter().any(|one| one.partitions.contains(place));
     let why = "the member that leads the group has assigned it to no member: it is moving between \
                members, or it is new and the leader has not refreshed its metadata yet";
-    (is_wanted && !is_assigned).then(|| Verdict::new(Cause::Unassigned, why))
+    (is_wanted && !is_assigned).then(|| Diagnosis::new(Cause::Unassigned, why))
 }
 
-fn explain_rebalance(group: &GroupFacts) -> Verdict {
+fn explain_rebalance(group: &GroupFacts) -> Diagnosis {
     let members = group.members.iter();
     let mut missing = members.filter_map(|member| Some((member, member.clock?.revoke_ends_in?)));
     let Some((first, left)) = missing.next() else {
         let why = "the group is rebalancing: all members have joined and wait for the assignment";
-        return Verdict::new(Cause::Rebalancing, why);
+        return Diagnosis::new(Cause::Rebalancing, why);
     };
     let others = match missing.count() {
         0 => String::new(),
@@ -51,5 +51,5 @@ fn explain_rebalance(group: &GroupFacts) -> Verdict {
         span_of(left),
         name(first),
     );
-    Verdict::new(Cause::Rebalancing, why)
+    Diagnosis::new(Cause::Rebalancing, why)
 }

@@ -8,7 +8,7 @@ use highwater_proto::CollectTree as _;
 use regex::Regex;
 
 use crate::age::millis;
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::{GroupFacts, PartitionFacts};
 use crate::gather::{Brokers, now_ms};
 use crate::group::{
@@ -24,8 +24,8 @@ impl Brokers {
     /// Why the partitions of each topic do or do not move; `None` for one that no broker knows.
     pub async fn explain_topics(&self, admin: &Admin, names: &[String]) -> Vec<Option<Vec<Line>>> {
         let line = |facts: &PartitionFacts| {
-            let verdict = partition::explain(facts, now_ms());
-            Line::of_partition(&facts.topic, facts.partition, verdict)
+            let diagnosis = partition::explain(facts, now_ms());
+            Line::of_partition(&facts.topic, facts.partition, diagnosis)
         };
         let topics = self.topics(admin, names).await.into_iter();
         topics
@@ -90,8 +90,8 @@ pub async fn explain_group(
     let (all, mut lines) = (brokers.topics(admin, &topics).await, Vec::new());
     for (topic, partitions) in topics.into_iter().zip(all) {
         let Some(partitions) = partitions else {
-            let verdict = explain_unknown_topic(&facts, &topic);
-            lines.push(Line::of_topic(&topic, verdict));
+            let diagnosis = explain_unknown_topic(&facts, &topic);
+            lines.push(Line::of_topic(&topic, diagnosis));
             continue;
         };
         facts.look_at_next_records(admin, &partitions).await;
@@ -112,8 +112,8 @@ fn about_partition(group: &GroupFacts, partition: &PartitionFacts) -> Line {
         topic: topic.into(),
         partition: number,
     };
-    let verdict = queue::explain(group, partition, queues.get(&place));
-    Line::of_queue(topic, number, verdict)
+    let diagnosis = queue::explain(group, partition, queues.get(&place));
+    Line::of_queue(topic, number, diagnosis)
 }
 
 /// Findings about the group itself.
@@ -129,16 +129,16 @@ fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) 
     if deleted > 0 {
         lines.push(Line::of_group(explain_deleted(deleted)));
     }
-    if let Some(verdict) = classic::explain_group(facts) {
+    if let Some(diagnosis) = classic::explain_group(facts) {
         // Each partition has said so already.
         if facts.topics().is_empty() {
-            lines.push(Line::of_group(verdict));
+            lines.push(Line::of_group(diagnosis));
         }
         return lines;
     }
     for member in &facts.members {
-        let verdict = explain_member(facts, member, existing);
-        lines.extend(verdict.map(|verdict| Line::of_member(&member.id, verdict)));
+        let diagnosis = explain_member(facts, member, existing);
+        lines.extend(diagnosis.map(|diagnosis| Line::of_member(&member.id, diagnosis)));
     }
     if facts.members.is_empty() && facts.topics().is_empty() && deleted == 0 {
         lines.push(Line::of_group(explain_idle()));
@@ -148,8 +148,8 @@ fn about_group(facts: &GroupFacts, deleted: usize, existing: &BTreeSet<String>) 
 
 /// The diagnosis if the group cannot be described; `None` if the error is enough.
 fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
-    let verdict = match error.reason() {
-        Reason::GroupIdNotFound => Verdict::new(
+    let diagnosis = match error.reason() {
+        Reason::GroupIdNotFound => Diagnosis::new(
             Cause::GroupUnknown,
             format!(
                 "group {group} does not exist: it never had members or commits, or it was deleted; \
@@ -161,11 +161,11 @@ fn without_group(group: &str, error: &Error) -> Option<Vec<Line>> {
         }
         _ => return None,
     };
-    Some(vec![Line::of_group(verdict)])
+    Some(vec![Line::of_group(diagnosis)])
 }
 
-fn no_coordinator(why: &str) -> Verdict {
-    Verdict::new(
+fn no_coordinator(why: &str) -> Diagnosis {
+    Diagnosis::new(
         Cause::CoordinatorUnavailable,
         format!(
             "members can neither join nor commit, and their committed offsets cannot be read: \

@@ -396,7 +396,7 @@ mod tests {
     use highwater_proto::wire::Wire;
 
     use super::*;
-    use crate::cause::{Cause, Verdict};
+    use crate::cause::{Cause, Diagnosis};
     use crate::partition;
 
     const WORDS: &str = "as the broker says";
@@ -467,7 +467,7 @@ mod tests {
         assert_eq!([shown.partitions[0].leader, facts[0].leader], [Some(2); 2]);
     }
 
-    fn verdict(brokers: &Brokers, said: Said) -> Verdict {
+    fn diagnosis(brokers: &Brokers, said: Said) -> Diagnosis {
         let facts = brokers.combine("t", &said).unwrap();
         partition::explain(&facts[0], 0)
     }
@@ -480,18 +480,18 @@ mod tests {
         ] {
             let unanswered = || ReplicaHealth::from(silence.clone());
             // It says nothing of itself, or nothing of the topic, or nobody does.
-            let of_itself = verdict(
+            let of_itself = diagnosis(
                 &brokers(Err(silence.clone())),
                 Said::from([(1, Ok(described()))]),
             );
             let well = brokers(Ok(status()));
             let of_topic = [(1, Ok(described())), (2, Err(unanswered()))];
-            let of_topic = verdict(&well, Said::from(of_topic));
+            let of_topic = diagnosis(&well, Said::from(of_topic));
             let nobody = [(1, Err(unanswered())), (2, Err(unanswered()))];
-            let nobody = verdict(&well, Said::from(nobody));
-            for verdict in [of_itself, of_topic, nobody] {
-                assert_eq!(verdict.cause, cause, "{}", verdict.explanation);
-                assert!(verdict.explanation.contains(WORDS));
+            let nobody = diagnosis(&well, Said::from(nobody));
+            for diagnosis in [of_itself, of_topic, nobody] {
+                assert_eq!(diagnosis.cause, cause, "{}", diagnosis.explanation);
+                assert!(diagnosis.explanation.contains(WORDS));
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use highwater_client::{FencedMember, MemberDescription, MemberState, TopicPartition, lag};
 
 use crate::age::{since, span, span_of};
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::count::Held;
 use crate::facts::{CommittedFacts, GroupFacts, PartitionFacts};
 use crate::quoted;
@@ -15,8 +15,8 @@ use crate::{classic, partition};
 /// indicates a problem.
 const SILENT_PART_OF_SESSION: u32 = 2;
 
-/// The verdict for the group in a partition.
-pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) -> Verdict {
+/// The diagnosis for the group in a partition.
+pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) -> Diagnosis {
     let of_partition = partition::explain(partition, group.now_ms);
     if of_partition.cause.stops_readers() || partition.is_refused() {
         return of_partition;
@@ -26,8 +26,8 @@ pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) 
         partition: partition.partition,
     };
     let of_classic = classic::explain_group(group);
-    if let Some(verdict) = of_classic.or_else(|| classic::explain_unassigned(group, &place)) {
-        return verdict;
+    if let Some(diagnosis) = of_classic.or_else(|| classic::explain_unassigned(group, &place)) {
+        return diagnosis;
     }
     let case = Case {
         group,
@@ -36,13 +36,13 @@ pub(crate) fn explain_partition(group: &GroupFacts, partition: &PartitionFacts) 
         place,
     };
     match case.owner_or_why_none() {
-        Err(verdict) => verdict,
+        Err(diagnosis) => diagnosis,
         Ok(owner) => case.explain_owned(owner, of_partition),
     }
 }
 
-/// The verdict for a subscribed or requested topic that does not exist.
-pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict {
+/// The diagnosis for a subscribed or requested topic that does not exist.
+pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Diagnosis {
     let wants = group
         .members
         .iter()
@@ -57,11 +57,11 @@ pub(crate) fn explain_unknown_topic(group: &GroupFacts, topic: &str) -> Verdict 
         ),
     };
     let why = format!("{who}; check the name, or create it: highwater topic create {topic}");
-    Verdict::new(Cause::TopicUnknown, why)
+    Diagnosis::new(Cause::TopicUnknown, why)
 }
 
-/// The verdict for offsets whose topic is gone.
-pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
+/// The diagnosis for offsets whose topic is gone.
+pub(crate) fn explain_deleted(partitions: usize) -> Diagnosis {
     let why = format!(
         "the group has offsets for {partitions} {} of deleted topics: their records are gone, and \
          a new topic of the same name starts without these offsets, which hold nothing up",
@@ -71,22 +71,22 @@ pub(crate) fn explain_deleted(partitions: usize) -> Verdict {
             "partitions"
         }
     );
-    Verdict::new(Cause::TopicDeleted, why)
+    Diagnosis::new(Cause::TopicDeleted, why)
 }
 
-/// The verdict for a group that has neither members nor offsets.
-pub(crate) fn explain_idle() -> Verdict {
+/// The diagnosis for a group that has neither members nor offsets.
+pub(crate) fn explain_idle() -> Diagnosis {
     let why = "the group has no members and has committed nothing; start the program that reads \
                with this group";
-    Verdict::new(Cause::NoMember, why)
+    Diagnosis::new(Cause::NoMember, why)
 }
 
-/// The verdict, if any, for a member without partitions.
+/// The diagnosis, if any, for a member without partitions.
 pub(crate) fn explain_member(
     group: &GroupFacts,
     member: &MemberDescription,
     existing: &BTreeSet<String>,
-) -> Option<Verdict> {
+) -> Option<Diagnosis> {
     let has_something =
         !(member.partitions.is_empty() && member.target.is_empty() && member.revoking.is_empty());
     if has_something {
@@ -100,7 +100,7 @@ pub(crate) fn explain_member(
             "{name} has nothing to read, because the group has {count} members and fewer \
              partitions; give the topics more partitions, or run fewer members"
         );
-        return Some(Verdict::new(Cause::SpareMember, why));
+        return Some(Diagnosis::new(Cause::SpareMember, why));
     }
     let regex = member
         .topic_regex
@@ -110,17 +110,17 @@ pub(crate) fn explain_member(
         "{name} has nothing to read, because no topic matches its expression \"{regex}\" as a \
          whole; topics that are created later count when they match"
     );
-    Some(Verdict::new(Cause::RegexMatchesNothing, why))
+    Some(Diagnosis::new(Cause::RegexMatchesNothing, why))
 }
 
-/// The verdict for a partition of an empty group. `lag` says how much there is to read, and `start`
+/// The diagnosis for a partition of an empty group. `lag` says how much there is to read, and `start`
 /// how to start a member.
 pub(crate) fn without_members(
     group: &GroupFacts,
     place: &TopicPartition,
     lag: &str,
     start: &str,
-) -> Verdict {
+) -> Diagnosis {
     let has_no_members = match group.empty_since_ms {
         Some(then_ms) => format!(
             "has had no members for {}",
@@ -144,25 +144,25 @@ pub(crate) fn without_members(
                  stopped or stalled, and start it again",
                 removal(fenced, group.now_ms)
             );
-            Verdict::new(Cause::MemberFenced, why)
+            Diagnosis::new(Cause::MemberFenced, why)
         }
         None => {
             let why = format!("the group {has_no_members}; {lag}; {start}");
-            Verdict::new(Cause::NoMember, why)
+            Diagnosis::new(Cause::NoMember, why)
         }
     }
 }
 
 /// Everything is `read`: what matters is whether more can come.
-pub(crate) fn at_end(read: String, of_partition: Verdict) -> Verdict {
-    let Verdict {
+pub(crate) fn at_end(read: String, of_partition: Diagnosis) -> Diagnosis {
+    let Diagnosis {
         cause, explanation, ..
     } = of_partition;
     if cause.stops_writers_only() {
         let why = format!("{read}, and nothing more comes: {explanation}");
-        return Verdict::new(cause, why);
+        return Diagnosis::new(cause, why);
     }
-    Verdict::new(Cause::CaughtUp, read)
+    Diagnosis::new(Cause::CaughtUp, read)
 }
 
 /// How a member is called in sentences.
@@ -206,7 +206,7 @@ struct Case<'a> {
 
 impl<'a> Case<'a> {
     /// The member that owns the partition, or the reason why none does.
-    fn owner_or_why_none(&self) -> Result<&'a MemberDescription, Verdict> {
+    fn owner_or_why_none(&self) -> Result<&'a MemberDescription, Diagnosis> {
         let members = &self.group.members;
         if members.is_empty() {
             return Err(self.explain_empty());
@@ -234,12 +234,12 @@ impl<'a> Case<'a> {
                     quoted(&self.group.group),
                     self.place.topic,
                 );
-                Err(Verdict::new(Cause::NoSubscriber, why))
+                Err(Diagnosis::new(Cause::NoSubscriber, why))
             }
         }
     }
 
-    fn explain_empty(&self) -> Verdict {
+    fn explain_empty(&self) -> Diagnosis {
         let mut start = self.outside_commit_text().unwrap_or_default();
         start.push_str("start the program that reads with this group");
         let held = self.partition.held();
@@ -253,12 +253,12 @@ impl<'a> Case<'a> {
                 self.place.topic, self.place.partition, unread.start
             );
         }
-        let verdict = without_members(self.group, &self.place, &self.lag_text(), &start);
+        let diagnosis = without_members(self.group, &self.place, &self.lag_text(), &start);
         let is_in_range = committed.is_none_or(|offset| (held.start..=held.end).contains(&offset));
         if is_in_range && held.lag(committed) == 0 {
-            return verdict.without_backlog();
+            return diagnosis.without_backlog();
         }
-        verdict
+        diagnosis
     }
 
     /// A warning if the empty group was just committed to: a member would fence that program.
@@ -278,7 +278,7 @@ impl<'a> Case<'a> {
         &self,
         holder: &MemberDescription,
         target: &MemberDescription,
-    ) -> Verdict {
+    ) -> Diagnosis {
         let timeout = holder.rebalance_timeout;
         let times = match holder.clock.and_then(|clock| clock.revoke_ends_in) {
             Some(left) => format!(
@@ -294,10 +294,10 @@ impl<'a> Case<'a> {
             name(target),
             name(holder),
         );
-        Verdict::new(Cause::WaitingForRevocation, why)
+        Diagnosis::new(Cause::WaitingForRevocation, why)
     }
 
-    fn explain_not_taken(&self, target: &MemberDescription) -> Verdict {
+    fn explain_not_taken(&self, target: &MemberDescription) -> Diagnosis {
         if target.state == MemberState::Away {
             return self.explain_away(target);
         }
@@ -314,10 +314,10 @@ impl<'a> Case<'a> {
             name(target),
             before.unwrap_or_default(),
         );
-        Verdict::new(Cause::WaitingForMember, why)
+        Diagnosis::new(Cause::WaitingForMember, why)
     }
 
-    fn explain_away(&self, owner: &MemberDescription) -> Verdict {
+    fn explain_away(&self, owner: &MemberDescription) -> Diagnosis {
         let left = owner.clock.map_or_else(
             || "until its session ends".to_owned(),
             |clock| format!("for another {}", span_of(clock.session_ends_in)),
@@ -328,11 +328,11 @@ impl<'a> Case<'a> {
             name(owner),
             self.lag_text()
         );
-        Verdict::new(Cause::StaticMemberAway, why)
+        Diagnosis::new(Cause::StaticMemberAway, why)
     }
 
-    /// The verdict for a partition that `owner` owns.
-    fn explain_owned(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
+    /// The diagnosis for a partition that `owner` owns.
+    fn explain_owned(&self, owner: &MemberDescription, of_partition: Diagnosis) -> Diagnosis {
         if owner.state == MemberState::Away {
             return self.explain_away(owner);
         }
@@ -342,7 +342,7 @@ impl<'a> Case<'a> {
                  processes every record; draw a random UUID as the member id of each process",
                 name(owner)
             );
-            return Verdict::new(Cause::MemberIdShared, why);
+            return Diagnosis::new(Cause::MemberIdShared, why);
         }
         if let Some(clock) = owner.clock
             && clock.unheard_for > owner.session_timeout / SILENT_PART_OF_SESSION
@@ -355,7 +355,7 @@ impl<'a> Case<'a> {
                 span_of(clock.session_ends_in),
                 self.lag_text()
             );
-            return Verdict::new(Cause::MemberSilent, why);
+            return Diagnosis::new(Cause::MemberSilent, why);
         }
         if let Some(pause) = owner.paused.iter().find(|it| it.partition == self.place) {
             let why = format!(
@@ -365,7 +365,7 @@ impl<'a> Case<'a> {
                 span_of(pause.known_for),
                 self.lag_text()
             );
-            return Verdict::new(Cause::Paused, why);
+            return Diagnosis::new(Cause::Paused, why);
         }
         if matches!(
             of_partition.cause,
@@ -382,7 +382,7 @@ impl<'a> Case<'a> {
                  provided that all coordinators have a leader",
                 name(owner)
             );
-            return Verdict::new(Cause::UnstableOffset, why);
+            return Diagnosis::new(Cause::UnstableOffset, why);
         }
         let Some(committed) = self.committed else {
             return self.explain_uncommitted(owner, of_partition);
@@ -391,7 +391,7 @@ impl<'a> Case<'a> {
             .unwrap_or_else(|| self.explain_lag(owner, committed, of_partition))
     }
 
-    fn explain_uncommitted(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
+    fn explain_uncommitted(&self, owner: &MemberDescription, of_partition: Diagnosis) -> Diagnosis {
         let start = self.partition.start;
         if self.partition.held().lag(None) == 0 {
             return self.explain_end(owner, of_partition);
@@ -403,11 +403,11 @@ impl<'a> Case<'a> {
             name(owner),
             self.unread(None),
         );
-        Verdict::new(Cause::NeverCommitted, why)
+        Diagnosis::new(Cause::NeverCommitted, why)
     }
 
-    /// The verdict if the committed offset is outside the partition's range.
-    fn out_of_range(&self, committed: &CommittedFacts) -> Option<Verdict> {
+    /// The diagnosis if the committed offset is outside the partition's range.
+    fn out_of_range(&self, committed: &CommittedFacts) -> Option<Diagnosis> {
         let (start, end) = (self.partition.start, self.partition.end);
         let offset = committed.offset;
         let (topic, group) = (&self.place.topic, quoted(&self.group.group));
@@ -420,7 +420,7 @@ impl<'a> Case<'a> {
                  {group} --to start --topics {topic}",
                 start - offset
             );
-            return Some(Verdict::new(Cause::RecordsLost, why));
+            return Some(Diagnosis::new(Cause::RecordsLost, why));
         }
         (offset > end).then(|| {
             let why = format!(
@@ -429,7 +429,7 @@ impl<'a> Case<'a> {
                  members and set the offset: highwater group seek {group} --to end --topics \
                  {topic}"
             );
-            Verdict::new(Cause::CommittedBeyondEnd, why)
+            Diagnosis::new(Cause::CommittedBeyondEnd, why)
         })
     }
 
@@ -437,8 +437,8 @@ impl<'a> Case<'a> {
         &self,
         owner: &MemberDescription,
         committed: &CommittedFacts,
-        of_partition: Verdict,
-    ) -> Verdict {
+        of_partition: Diagnosis,
+    ) -> Diagnosis {
         let now_ms = self.group.now_ms;
         if self.partition.held().lag(Some(committed.offset)) == 0 {
             return self.explain_end(owner, of_partition);
@@ -458,16 +458,16 @@ impl<'a> Case<'a> {
                  check what the program does with the records it received, and whether it commits",
                 span(committed_ago)
             );
-            return Verdict::new(Cause::NotCommitting, why);
+            return Diagnosis::new(Cause::NotCommitting, why);
         }
         let why = format!(
             "{name} reads it and committed {} ago; {lag}",
             span(committed_ago)
         );
-        Verdict::new(Cause::Consuming, why)
+        Diagnosis::new(Cause::Consuming, why)
     }
 
-    fn explain_end(&self, owner: &MemberDescription, of_partition: Verdict) -> Verdict {
+    fn explain_end(&self, owner: &MemberDescription, of_partition: Diagnosis) -> Diagnosis {
         let end = self.partition.end;
         let read = format!("{} has read everything up to offset {end}", name(owner));
         at_end(read, of_partition)

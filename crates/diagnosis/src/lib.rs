@@ -4,7 +4,7 @@
 //!
 //! [`Brokers::explain_topics`] and [`explain_group`] say why. `gather` queries brokers and the
 //! coordinator for `facts`; `partition`, `group` and `queue` are pure rules that derive a
-//! verdict. Facts gathered at different times may conflict; the first rule that applies then
+//! diagnosis. Facts gathered at different times may conflict; the first rule that applies then
 //! decides.
 
 mod bucket;

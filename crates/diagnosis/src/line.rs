@@ -1,10 +1,10 @@
-//! Machine-readable verdicts.
+//! Machine-readable diagnoses.
 
 use serde::Serialize;
 
-use crate::cause::{Cause, Progress, Verdict};
+use crate::cause::{Cause, Diagnosis, Progress};
 
-/// One verdict, as JSON.
+/// One diagnosis, as JSON.
 #[derive(Debug, Serialize)]
 pub struct Line {
     /// Absent if the line is about the group as a whole, or about a member.
@@ -22,49 +22,49 @@ pub struct Line {
 }
 
 impl Line {
-    fn new(topic: Option<&str>, partition: Option<u32>, verdict: Verdict) -> Self {
+    fn new(topic: Option<&str>, partition: Option<u32>, diagnosis: Diagnosis) -> Self {
         Self {
             topic: topic.map(str::to_owned),
             partition,
             member: None,
-            progress: verdict.progress,
-            cause: verdict.cause.name(),
-            explanation: verdict.explanation,
+            progress: diagnosis.progress,
+            cause: diagnosis.cause.name(),
+            explanation: diagnosis.explanation,
         }
     }
 
     /// About a partition.
-    pub(crate) fn of_partition(topic: &str, partition: u32, verdict: Verdict) -> Self {
-        Self::new(Some(topic), Some(partition), verdict)
+    pub(crate) fn of_partition(topic: &str, partition: u32, diagnosis: Diagnosis) -> Self {
+        Self::new(Some(topic), Some(partition), diagnosis)
     }
 
     /// About a share group in a partition. A queue passes over lost records by itself.
-    pub(crate) fn of_queue(topic: &str, partition: u32, verdict: Verdict) -> Self {
-        let progress = match verdict.cause {
+    pub(crate) fn of_queue(topic: &str, partition: u32, diagnosis: Diagnosis) -> Self {
+        let progress = match diagnosis.cause {
             Cause::RecordsLost => Progress::Moving,
-            _ => verdict.progress,
+            _ => diagnosis.progress,
         };
         Self {
             progress,
-            ..Self::of_partition(topic, partition, verdict)
+            ..Self::of_partition(topic, partition, diagnosis)
         }
     }
 
     /// About a topic.
-    pub(crate) fn of_topic(topic: &str, verdict: Verdict) -> Self {
-        Self::new(Some(topic), None, verdict)
+    pub(crate) fn of_topic(topic: &str, diagnosis: Diagnosis) -> Self {
+        Self::new(Some(topic), None, diagnosis)
     }
 
     /// About the group.
-    pub(crate) fn of_group(verdict: Verdict) -> Self {
-        Self::new(None, None, verdict)
+    pub(crate) fn of_group(diagnosis: Diagnosis) -> Self {
+        Self::new(None, None, diagnosis)
     }
 
     /// About a member.
-    pub(crate) fn of_member(member: &str, verdict: Verdict) -> Self {
+    pub(crate) fn of_member(member: &str, diagnosis: Diagnosis) -> Self {
         Self {
             member: Some(member.to_owned()),
-            ..Self::of_group(verdict)
+            ..Self::of_group(diagnosis)
         }
     }
 }

@@ -8,11 +8,11 @@ use highwater_proto::CollectTree as _;
 
 use crate::age::{since, span};
 use crate::bucket;
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::{Leaderless, PartitionFacts, ReplicaFacts, ReplicaHealth};
 
-/// The verdict for a partition at `now_ms`.
-pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Verdict {
+/// The diagnosis for a partition at `now_ms`.
+pub(crate) fn explain(facts: &PartitionFacts, now_ms: i64) -> Diagnosis {
     bucket::stuck_restore(facts)
         .or_else(|| unreadable(facts, now_ms))
         .or_else(|| failed(facts, now_ms))
@@ -121,8 +121,8 @@ impl PartitionFacts {
     }
 }
 
-/// The verdict if no replica can be read or queried.
-fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
+/// The diagnosis if no replica can be read or queried.
+fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Diagnosis> {
     let count = facts.replicas.len();
     let is_stuck = facts.election.as_ref().is_some_and(Election::is_stuck);
     match facts.leading().map(|leader| &leader.health) {
@@ -135,7 +135,7 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         Some(ReplicaHealth::Votes) if count == 1 && facts.moving.is_none() => return None,
         Some(ReplicaHealth::Silent(problem)) => {
             let leader = facts.leader.unwrap_or_default();
-            return Some(Verdict::new(
+            return Some(Diagnosis::new(
                 Cause::LeaderUnreachable,
                 format!(
                     "broker {leader} leads it and does not respond here ({problem}); check the \
@@ -145,7 +145,7 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         }
         Some(ReplicaHealth::Refusing(problem)) => {
             let leader = facts.leader.unwrap_or_default();
-            return Some(Verdict::new(
+            return Some(Diagnosis::new(
                 Cause::Throttled,
                 format!(
                     "broker {leader}, which leads it, has no memory left for requests and refused \
@@ -163,8 +163,10 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     }
     let election = facts.election();
     Some(match election.outlook() {
-        Outlook::Electing => Verdict::new(Cause::Electing, facts.electing()),
-        Outlook::Overdue => Verdict::new(Cause::ElectionOverdue, election.why_stuck(&facts.topic)?),
+        Outlook::Electing => Diagnosis::new(Cause::Electing, facts.electing()),
+        Outlook::Overdue => {
+            Diagnosis::new(Cause::ElectionOverdue, election.why_stuck(&facts.topic)?)
+        }
         Outlook::NoQuorum(lack) => {
             let cause = lack.cause(|broker, standing| {
                 let replica = facts.replicas.iter().find(|one| one.broker == broker);
@@ -172,13 +174,13 @@ fn unreadable(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
                 detail.unwrap_or_else(|| standing.describe(broker))
             });
             let (since, advice) = (facts.since_when(), lack.advice(&facts.topic));
-            Verdict::new(Cause::NoQuorum, format!("{cause}; {since}{advice}"))
+            Diagnosis::new(Cause::NoQuorum, format!("{cause}; {since}{advice}"))
         }
     })
 }
 
 /// The replica that counts takes no records.
-fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
+fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Diagnosis> {
     let leading = facts.leading().or(match &facts.replicas[..] {
         [sole] => Some(sole),
         _ => None,
@@ -194,7 +196,7 @@ fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
         (None, _) => (Cause::Quarantined, finding),
     };
     let broker = leading.broker;
-    Some(Verdict::new(
+    Some(Diagnosis::new(
         cause,
         format!(
             "its replica on broker {broker} {}: {}",
@@ -205,7 +207,7 @@ fn failed(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
 }
 
 /// The leader takes no records, for reasons of its broker or of the topic.
-fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
+fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Diagnosis> {
     let leader = facts.leader?;
     if let Some(finding) = facts.finding(FindingReason::DirectoryFailed) {
         let why = format!(
@@ -218,7 +220,7 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
             ),
             text(finding)
         );
-        return Some(Verdict::new(Cause::DirectoryFailed, why));
+        return Some(Diagnosis::new(Cause::DirectoryFailed, why));
     }
     if let Some(finding) = facts.finding(FindingReason::DiskFull) {
         let of_bucket = bucket::failure(facts).map_or(String::new(), |failure| {
@@ -229,15 +231,15 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
             lasting(finding, "refuses records", "has refused records", now_ms),
             text(finding)
         );
-        return Some(Verdict::new(Cause::DiskFloor, why));
+        return Some(Diagnosis::new(Cause::DiskFloor, why));
     }
-    if let Some(verdict) = waiting_for_disks(facts, leader) {
-        return Some(verdict);
+    if let Some(diagnosis) = waiting_for_disks(facts, leader) {
+        return Some(diagnosis);
     }
     let needed = facts.min_in_sync;
     if !facts.in_sync.is_empty() && facts.in_sync.len() < needed {
         let lagging = facts.lagging();
-        return Some(Verdict::new(
+        return Some(Diagnosis::new(
             Cause::NotEnoughInSync,
             format!(
                 "broker {leader} leads it and refuses records with NOT_ENOUGH_REPLICAS, because {} \
@@ -252,7 +254,7 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
     // Requests wait in order: a large one that does not fit keeps the others waiting.
     if memory.limit > 0 && memory.held >= memory.limit / 10 * 9 {
         let percent = u128::from(memory.held) * 100 / u128::from(memory.limit);
-        return Some(Verdict::new(
+        return Some(Diagnosis::new(
             Cause::Throttled,
             format!(
                 "broker {leader}, which leads it, makes requests wait or refuses them as \
@@ -265,31 +267,31 @@ fn refusing(facts: &PartitionFacts, now_ms: i64) -> Option<Verdict> {
 }
 
 /// The leader cannot serve some old records, and no replica in reach gives them back.
-fn damaged(facts: &PartitionFacts) -> Option<Verdict> {
+fn damaged(facts: &PartitionFacts) -> Option<Diagnosis> {
     let (leader, finding) = (facts.leader?, facts.leading_replica_finding.as_ref()?);
     (finding.is(FindingReason::SegmentDamaged) && finding.is_critical).then(|| {
         let why = format!(
             "broker {leader} leads it and cannot serve all of its records: {}",
             text(finding)
         );
-        Verdict::new(Cause::SegmentDamaged, why)
+        Diagnosis::new(Cause::SegmentDamaged, why)
     })
 }
 
 /// The leader takes records only from the producers that it knows.
-fn refusing_producers(facts: &PartitionFacts) -> Option<Verdict> {
+fn refusing_producers(facts: &PartitionFacts) -> Option<Diagnosis> {
     let (leader, finding) = (facts.leader?, facts.leading_replica_finding.as_ref()?);
     finding.is(FindingReason::TooManyProducers).then(|| {
         let why = format!(
             "broker {leader} leads it and refuses new producers as THROTTLED: {}",
             text(finding)
         );
-        Verdict::new(Cause::TooManyProducers, why)
+        Diagnosis::new(Cause::TooManyProducers, why)
     })
 }
 
 /// Writes wait for the leader's disk, or for those of so many followers that no majority is left.
-fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
+fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Diagnosis> {
     let waits = [
         (FindingReason::DiskStalled, Cause::DiskStalled),
         (FindingReason::JournalFull, Cause::JournalFull),
@@ -298,7 +300,7 @@ fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
     let of_leader = waits.iter().find_map(|(reason, cause)| {
         let finding = facts.finding(*reason)?;
         let why = format!("on broker {leader}, which leads it, {}", text(finding));
-        Some(Verdict::new(*cause, why))
+        Some(Diagnosis::new(*cause, why))
     });
     let wait_on = |follower: u32| {
         waits.iter().find_map(|(reason, cause)| {
@@ -318,11 +320,11 @@ fn waiting_for_disks(facts: &PartitionFacts, leader: u32) -> Option<Verdict> {
             "it needs broker {follower} to store records, and there {}",
             text(finding)
         );
-        Some(Verdict::new(*cause, why))
+        Some(Diagnosis::new(*cause, why))
     })
 }
 
-fn moving(facts: &PartitionFacts) -> Option<Verdict> {
+fn moving(facts: &PartitionFacts) -> Option<Diagnosis> {
     let (leader, moving) = (facts.leader?, facts.moving.as_ref()?);
     let copied = moving.copied.map_or(String::new(), |(copied, entries)| {
         format!(", {copied} of {entries} log entries are copied")
@@ -342,13 +344,13 @@ fn moving(facts: &PartitionFacts) -> Option<Verdict> {
             brokers_text(&down)
         )
     };
-    Some(Verdict::new(
+    Some(Diagnosis::new(
         Cause::MovingReplicas,
         format!("broker {leader} leads it and takes records while {what}{copied}; {advice}"),
     ))
 }
 
-fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
+fn serving(facts: &PartitionFacts, now_ms: i64) -> Diagnosis {
     let leader = facts.leader.unwrap_or_default();
     let held = facts.losses.records_in(facts.start..facts.end);
     let records = match (held, facts.newest_ms, &facts.compaction) {
@@ -361,7 +363,7 @@ fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
         }
     };
     if facts.in_sync.len() < facts.replicas.len() && !facts.in_sync.is_empty() {
-        return Verdict::new(
+        return Diagnosis::new(
             Cause::UnderReplicated,
             format!(
                 "broker {leader} leads it and takes records, but {} not: see `highwater cluster \
@@ -371,7 +373,7 @@ fn serving(facts: &PartitionFacts, now_ms: i64) -> Verdict {
         );
     }
     let takes = format!("broker {leader} leads it and takes records; {records}");
-    Verdict::new(Cause::Serving, takes)
+    Diagnosis::new(Cause::Serving, takes)
 }
 
 impl PartitionFacts {

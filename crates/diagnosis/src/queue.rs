@@ -3,7 +3,7 @@
 use highwater_client::{MemberDescription, QueueObstacle, QueueState, TopicPartition};
 
 use crate::age::{since, span};
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::{GroupFacts, PartitionFacts, QueueFacts};
 use crate::group::{at_end, without_members};
 use crate::{partition, quoted};
@@ -11,12 +11,12 @@ use crate::{partition, quoted};
 /// It names no command, because `consume --queue` would accept jobs that no worker has done.
 const START_WORKERS: &str = "start the group's workers";
 
-/// The verdict for a share group in a partition, where it may have no queue.
+/// The diagnosis for a share group in a partition, where it may have no queue.
 pub(crate) fn explain(
     group: &GroupFacts,
     partition: &PartitionFacts,
     queue: Option<&QueueFacts>,
-) -> Verdict {
+) -> Diagnosis {
     let of_partition = partition::explain(partition, group.now_ms);
     if of_partition.cause.stops_queues() || partition.is_refused() {
         return of_partition;
@@ -25,7 +25,7 @@ pub(crate) fn explain(
         Some(QueueFacts::Open(state)) => state,
         Some(QueueFacts::Unavailable(why)) => {
             let why = format!("its queue cannot be opened or read: {why}");
-            return Verdict::new(Cause::QueueUnavailable, why);
+            return Diagnosis::new(Cause::QueueUnavailable, why);
         }
         Some(QueueFacts::Opening) => return explain_opening(),
         None => {
@@ -36,18 +36,18 @@ pub(crate) fn explain(
     let left = left_text(state, group.now_ms);
     // The leader writes dead letters, whether or not there are members.
     if state.obstacle != Some(QueueObstacle::DeadLetterBlocked)
-        && let Some(verdict) = without_workers(group, partition, &left)
+        && let Some(diagnosis) = without_workers(group, partition, &left)
     {
         if state.lag() == 0 {
-            return verdict.without_backlog();
+            return diagnosis.without_backlog();
         }
-        return verdict;
+        return diagnosis;
     }
-    if let Some(Verdict {
+    if let Some(Diagnosis {
         cause, explanation, ..
     }) = obstacle(&group.group, state, group.now_ms)
     {
-        return Verdict::new(cause, format!("{left}; {explanation}"));
+        return Diagnosis::new(cause, format!("{left}; {explanation}"));
     }
     let is_held_back = match of_partition.cause {
         Cause::OpenTransaction => state.reads_committed && state.available == 0,
@@ -61,18 +61,18 @@ pub(crate) fn explain(
     } else if state.lag() == 0 {
         at_end(end_text(&group.group, partition, state), of_partition)
     } else {
-        Verdict::new(Cause::Consuming, format!("members read it; {left}"))
+        Diagnosis::new(Cause::Consuming, format!("members read it; {left}"))
     }
 }
 
-/// The verdict for a share group that has neither members nor queues.
-pub(crate) fn explain_idle() -> Verdict {
+/// The diagnosis for a share group that has neither members nor queues.
+pub(crate) fn explain_idle() -> Diagnosis {
     let why = format!("the group has no members and no queues; {START_WORKERS}");
-    Verdict::new(Cause::NoMember, why)
+    Diagnosis::new(Cause::NoMember, why)
 }
 
-/// The verdict if the leader of a queue names an obstacle.
-pub(crate) fn obstacle(group: &str, state: &QueueState, now_ms: i64) -> Option<Verdict> {
+/// The diagnosis if the leader of a queue names an obstacle.
+pub(crate) fn obstacle(group: &str, state: &QueueState, now_ms: i64) -> Option<Diagnosis> {
     let group = quoted(group);
     let (cause, why) = match state.obstacle? {
         QueueObstacle::LocksFull => (
@@ -118,11 +118,15 @@ pub(crate) fn obstacle(group: &str, state: &QueueState, now_ms: i64) -> Option<V
         ),
         _ => return None,
     };
-    Some(Verdict::new(cause, why))
+    Some(Diagnosis::new(cause, why))
 }
 
-/// The verdict if no member takes records of the partition's topic.
-fn without_workers(group: &GroupFacts, partition: &PartitionFacts, left: &str) -> Option<Verdict> {
+/// The diagnosis if no member takes records of the partition's topic.
+fn without_workers(
+    group: &GroupFacts,
+    partition: &PartitionFacts,
+    left: &str,
+) -> Option<Diagnosis> {
     let topic = &partition.topic;
     if group.members.is_empty() {
         let place = TopicPartition {
@@ -138,14 +142,14 @@ fn without_workers(group: &GroupFacts, partition: &PartitionFacts, left: &str) -
              members and delete its queues: highwater group offset-delete {} {topic}",
             quoted(&group.group)
         );
-        Verdict::new(Cause::NoSubscriber, why)
+        Diagnosis::new(Cause::NoSubscriber, why)
     })
 }
 
-fn explain_opening() -> Verdict {
+fn explain_opening() -> Diagnosis {
     let why = "its queue is being opened, and members get the partition when its leader has \
                confirmed that; no action is needed";
-    Verdict::new(Cause::QueueOpening, why)
+    Diagnosis::new(Cause::QueueOpening, why)
 }
 
 /// What has become of the records of a queue that has none left.
@@ -182,12 +186,12 @@ fn end_text(group: &str, partition: &PartitionFacts, state: &QueueState) -> Stri
     }
 }
 
-fn explain_loss(left: &str) -> Verdict {
+fn explain_loss(left: &str) -> Diagnosis {
     let why = format!(
         "{left}; the queue goes on behind them; to lose no more, keep enough workers running, and \
          check the topic's retention.bytes and retention.wait.for.queues"
     );
-    Verdict::new(Cause::RecordsLost, why)
+    Diagnosis::new(Cause::RecordsLost, why)
 }
 
 /// How much is not done, and how much was lost.
@@ -280,14 +284,14 @@ mod tests {
         })
     }
 
-    fn with_member(queue: Option<&QueueFacts>) -> Verdict {
+    fn with_member(queue: Option<&QueueFacts>) -> Diagnosis {
         explain(&group(vec![member("m")]), &replicated(), queue)
     }
 
     #[track_caller]
-    fn assert_says(verdict: &Verdict, cause: Cause, words: &str) {
-        assert_eq!(verdict.cause, cause, "{verdict:?}");
-        assert!(verdict.explanation.contains(words), "{verdict:?}");
+    fn assert_says(diagnosis: &Diagnosis, cause: Cause, words: &str) {
+        assert_eq!(diagnosis.cause, cause, "{diagnosis:?}");
+        assert!(diagnosis.explanation.contains(words), "{diagnosis:?}");
     }
 
     #[test]
@@ -351,14 +355,14 @@ mod tests {
     #[test]
     fn a_queue_without_a_state_is_explained_by_its_partition_first() {
         let refused = QueueFacts::Unavailable("too many queues".to_owned());
-        let verdict = with_member(Some(&refused));
-        assert_says(&verdict, Cause::QueueUnavailable, "too many queues");
+        let diagnosis = with_member(Some(&refused));
+        assert_says(&diagnosis, Cause::QueueUnavailable, "too many queues");
         let down = PartitionFacts {
             leader: None,
             ..sole(ReplicaHealth::Down)
         };
-        let verdict = explain(&group(vec![member("m")]), &down, Some(&refused));
-        assert_eq!(verdict, partition::explain(&down, NOW_MS));
+        let diagnosis = explain(&group(vec![member("m")]), &down, Some(&refused));
+        assert_eq!(diagnosis, partition::explain(&down, NOW_MS));
         for queue in [None, Some(&QueueFacts::Opening)] {
             assert_eq!(with_member(queue).cause, Cause::QueueOpening);
         }

@@ -9,7 +9,7 @@ use highwater_client::{
     PausedPartition, TopicId, TopicPartition,
 };
 
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::{
     CommittedFacts, GroupFacts, Leaderless, Moving, PartitionFacts, ReplicaFacts, ReplicaHealth,
     RequestMemory,
@@ -128,24 +128,24 @@ fn group(member: MemberDescription, offset: u64, ago_ms: i64) -> GroupFacts {
     }
 }
 
-fn of_topic(facts: &PartitionFacts) -> Verdict {
+fn of_topic(facts: &PartitionFacts) -> Diagnosis {
     partition::explain(facts, NOW_MS)
 }
 
 #[track_caller]
-fn assert_said(verdict: &Verdict, cause: Cause, words: &[&str]) {
-    assert_eq!(verdict.cause, cause, "{}", verdict.explanation);
+fn assert_said(diagnosis: &Diagnosis, cause: Cause, words: &[&str]) {
+    assert_eq!(diagnosis.cause, cause, "{}", diagnosis.explanation);
     for words in words {
-        let said = &verdict.explanation;
+        let said = &diagnosis.explanation;
         assert!(said.contains(words), "\"{words}\" is not in \"{said}\"");
     }
 }
 
 #[test]
 fn a_leader_that_serves_is_named_with_the_age_of_its_newest_record() {
-    let verdict = of_topic(&replicated());
+    let diagnosis = of_topic(&replicated());
     assert_said(
-        &verdict,
+        &diagnosis,
         Cause::Serving,
         &["broker 1", "newest of its 10 records is 5 s old"],
     );
@@ -239,8 +239,8 @@ fn a_staged_offset_is_not_blamed_on_the_program() {
     let mut facts = group(owner(), 15, 0);
     facts.committed.clear();
     facts.unstable.insert(place());
-    let verdict = explain_partition(&facts, &replicated());
-    assert_said(&verdict, Cause::UnstableOffset, &["has staged an offset"]);
+    let diagnosis = explain_partition(&facts, &replicated());
+    assert_said(&diagnosis, Cause::UnstableOffset, &["has staged an offset"]);
 }
 
 #[test]
@@ -263,8 +263,8 @@ fn a_leader_that_refuses_to_be_asked_has_no_memory() {
     assert_said(&of_topic(&facts), Cause::Throttled, &words);
     // Where it ends is not known then.
     facts.end = 0;
-    let verdict = explain_partition(&group(owner(), 15, 60_000), &facts);
-    assert_said(&verdict, Cause::Throttled, &words);
+    let diagnosis = explain_partition(&group(owner(), 15, 60_000), &facts);
+    assert_said(&diagnosis, Cause::Throttled, &words);
     // A follower that refuses votes all the same.
     let mut facts = replicated();
     facts.replicas[1].health = ReplicaHealth::Refusing("THROTTLED".to_owned());
@@ -462,14 +462,14 @@ fn replicas_that_move_are_told_with_how_far_they_are() {
 
 #[test]
 fn a_member_that_commits_nothing_is_told_from_one_that_does() {
-    let verdict = explain_partition(&group(owner(), 15, 40_000), &replicated());
+    let diagnosis = explain_partition(&group(owner(), 15, 40_000), &replicated());
     let words = [
         "committed nothing for 40 s",
         "5 records are left to read, the oldest of which is 40 s old",
     ];
-    assert_said(&verdict, Cause::NotCommitting, &words);
-    let verdict = explain_partition(&group(owner(), 15, 20_000), &replicated());
-    assert_said(&verdict, Cause::Consuming, &["committed 20 s ago"]);
+    assert_said(&diagnosis, Cause::NotCommitting, &words);
+    let diagnosis = explain_partition(&group(owner(), 15, 20_000), &replicated());
+    assert_said(&diagnosis, Cause::Consuming, &["committed 20 s ago"]);
     // It had nothing to read for long, and now there is something.
     let mut woken = group(owner(), 15, 9_000_000);
     woken.committed.get_mut(&place()).unwrap().next_record_ms = Some(NOW_MS - 100);
@@ -482,15 +482,15 @@ fn a_member_that_commits_nothing_is_told_from_one_that_does() {
 
 #[test]
 fn offsets_outside_the_partition_are_told() {
-    let verdict = explain_partition(&group(owner(), 4, 0), &replicated());
+    let diagnosis = explain_partition(&group(owner(), 4, 0), &replicated());
     assert_said(
-        &verdict,
+        &diagnosis,
         Cause::RecordsLost,
         &["6 records", "highwater group seek g --to start"],
     );
-    let verdict = explain_partition(&group(owner(), 21, 0), &replicated());
+    let diagnosis = explain_partition(&group(owner(), 21, 0), &replicated());
     let words = ["committed 21 and the partition ends at 20"];
-    assert_said(&verdict, Cause::CommittedBeyondEnd, &words);
+    assert_said(&diagnosis, Cause::CommittedBeyondEnd, &words);
 }
 
 #[test]
@@ -536,26 +536,26 @@ fn who_must_let_go_is_named_with_the_time_it_has() {
         "member new (program) will read it once member old (program)",
         "40 s ago and is removed in 20 s",
     ];
-    let verdict = explain_partition(&facts, &replicated());
-    assert_said(&verdict, Cause::WaitingForRevocation, &words);
+    let diagnosis = explain_partition(&facts, &replicated());
+    assert_said(&diagnosis, Cause::WaitingForRevocation, &words);
 }
 
 #[test]
 fn a_classic_group_names_the_member_that_holds_up_its_rebalance() {
     let mut facts = group(owner(), 15, 0);
     facts.classic_protocol_type = Some("consumer".to_owned());
-    let verdict = |facts: &GroupFacts| explain_partition(facts, &replicated());
-    assert_said(&verdict(&facts), Cause::Consuming, &[]);
+    let diagnosis = |facts: &GroupFacts| explain_partition(facts, &replicated());
+    assert_said(&diagnosis(&facts), Cause::Consuming, &[]);
     facts.members = vec![member("quick"), member("slow")];
-    assert_said(&verdict(&facts), Cause::Unassigned, &[]);
+    assert_said(&diagnosis(&facts), Cause::Unassigned, &[]);
     facts.is_rebalancing = true;
-    assert_said(&verdict(&facts), Cause::Rebalancing, &["have joined"]);
+    assert_said(&diagnosis(&facts), Cause::Rebalancing, &["have joined"]);
     facts.members[1].clock = clock(1, Some(20));
     let words = ["up to 20 s for member slow (program) to join again"];
-    assert_said(&verdict(&facts), Cause::Rebalancing, &words);
+    assert_said(&diagnosis(&facts), Cause::Rebalancing, &words);
     facts.is_rebalancing = false;
     facts.classic_protocol_type = Some("connect".to_owned());
-    assert_said(&verdict(&facts), Cause::OpaqueProtocol, &["connect"]);
+    assert_said(&diagnosis(&facts), Cause::OpaqueProtocol, &["connect"]);
 }
 
 #[test]
@@ -567,16 +567,16 @@ fn what_is_paused_is_told_with_how_long_the_coordinator_has_known() {
         known_for: Duration::from_secs(300),
     });
     let words = ["has paused it, as the coordinator has known for 5 min; 5 records"];
-    let verdict = explain_partition(&group(paused, 15, 0), &replicated());
-    assert_said(&verdict, Cause::Paused, &words);
+    let diagnosis = explain_partition(&group(paused, 15, 0), &replicated());
+    assert_said(&diagnosis, Cause::Paused, &words);
 }
 
 #[test]
 fn a_member_id_that_several_connections_use_is_told() {
     let mut shared = owner();
     shared.id_is_shared = true;
-    let verdict = explain_partition(&group(shared, 15, 0), &replicated());
-    assert_said(&verdict, Cause::MemberIdShared, &["random UUID"]);
+    let diagnosis = explain_partition(&group(shared, 15, 0), &replicated());
+    assert_said(&diagnosis, Cause::MemberIdShared, &["random UUID"]);
 }
 
 #[test]
@@ -584,14 +584,14 @@ fn members_that_are_not_there_are_told() {
     let mut silent = owner();
     silent.clock = clock(16, None);
     let words = ["sent no heartbeat for 16 s: without one it is removed in 14 s"];
-    let verdict = explain_partition(&group(silent, 15, 0), &replicated());
-    assert_said(&verdict, Cause::MemberSilent, &words);
+    let diagnosis = explain_partition(&group(silent, 15, 0), &replicated());
+    assert_said(&diagnosis, Cause::MemberSilent, &words);
 
     let mut facts = group(owner(), 15, 0);
     facts.members.clear();
     facts.empty_since_ms = Some(NOW_MS - 7_000);
-    let verdict = explain_partition(&facts, &replicated());
-    assert_said(&verdict, Cause::NoMember, &["no members for 7 s"]);
+    let diagnosis = explain_partition(&facts, &replicated());
+    assert_said(&diagnosis, Cause::NoMember, &["no members for 7 s"]);
     facts.fenced = vec![FencedMember {
         id: "m".to_owned(),
         instance_id: None,
@@ -608,8 +608,8 @@ fn members_that_are_not_there_are_told() {
     );
     // Others took over what it had, and left by themselves.
     facts.empty_since_ms = Some(NOW_MS - 2_000);
-    let verdict = explain_partition(&facts, &replicated());
-    assert_said(&verdict, Cause::NoMember, &["no members for 2 s"]);
+    let diagnosis = explain_partition(&facts, &replicated());
+    assert_said(&diagnosis, Cause::NoMember, &["no members for 2 s"]);
 }
 
 #[test]

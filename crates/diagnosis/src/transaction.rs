@@ -7,7 +7,7 @@ use highwater_client::{Admin, TransactionDescription, TransactionState};
 use tokio::time::{Instant, timeout};
 
 use crate::age::span_of;
-use crate::cause::{Cause, Verdict};
+use crate::cause::{Cause, Diagnosis};
 use crate::facts::{PartitionFacts, ReplicaHealth};
 use crate::gather::Brokers;
 
@@ -97,7 +97,7 @@ impl Brokers {
 }
 
 /// Names the transaction that holds back the partition, if there is one.
-pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
+pub(crate) fn explain(facts: &PartitionFacts) -> Option<Diagnosis> {
     if let Some(offset) = facts.unnamed_at() {
         let why = format!(
             "readers of committed records wait at offset {offset} for a transaction that no \
@@ -105,7 +105,7 @@ pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
              describe its owner, or its coordinator is away or has lost it. A lost one is aborted \
              within seconds, once all partitions of __consumer_groups have a leader"
         );
-        return Some(Verdict::new(Cause::OpenTransaction, why));
+        return Some(Diagnosis::new(Cause::OpenTransaction, why));
     }
     let transaction = facts.open_transaction.as_ref()?;
     let age = transaction.age?;
@@ -122,5 +122,5 @@ pub(crate) fn explain(facts: &PartitionFacts) -> Option<Verdict> {
         transaction.owner.to_string(),
         span_of(age)
     );
-    Some(Verdict::new(Cause::OpenTransaction, why))
+    Some(Diagnosis::new(Cause::OpenTransaction, why))
 }

@@ -77,9 +77,9 @@ impl State {
     fn new(group: &str, state: &QueueState, now_ms: i64) -> Self {
         let age = |then_ms| seconds(since(then_ms, now_ms));
         let blocks_key = state.obstacle == Some(QueueObstacle::KeyBlocked);
-        let obstacle = crate::queue::obstacle(group, state, now_ms).map(|verdict| Obstacle {
-            cause: verdict.cause.name(),
-            explanation: verdict.explanation,
+        let obstacle = crate::queue::obstacle(group, state, now_ms).map(|diagnosis| Obstacle {
+            cause: diagnosis.cause.name(),
+            explanation: diagnosis.explanation,
             offset: blocks_key.then_some(state.blocking_offset),
         });
         Self {

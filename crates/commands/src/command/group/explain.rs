@@ -8,9 +8,9 @@ use serde::Serialize;
 
 use super::selection::Selection;
 use crate::context::CommandContext;
+use crate::diagnosis_table::diagnosis_table;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::verdict_table::verdict_table;
 
 /// Options of `highwater group explain`.
 #[derive(Debug, Args)]
@@ -80,10 +80,10 @@ impl OfGroup {
 /// One table each, with headings if there are several.
 fn text(of_groups: &[OfGroup]) -> String {
     match of_groups {
-        [sole] => verdict_table(&sole.lines).to_string(),
+        [sole] => diagnosis_table(&sole.lines).to_string(),
         many => {
             let texts = many.iter().map(|of_group| {
-                let table = verdict_table(&of_group.lines);
+                let table = diagnosis_table(&of_group.lines);
                 format!("{}{table}", section(&of_group.group))
             });
             texts.collect::<Vec<_>>().join("\n")

@@ -6,9 +6,9 @@ use highwater_diagnosis::Brokers;
 use super::selection::Selection;
 use crate::command::cluster::slowlog::recent_stall;
 use crate::context::{CommandContext, no_such_topic};
+use crate::diagnosis_table::diagnosis_table;
 use crate::explain::explain;
 use crate::failure::Failure;
-use crate::verdict_table::verdict_table;
 
 /// Options of `highwater topic explain`.
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(crate) async fn run(options: Options, context: &CommandContext) -> Result<()
             }
         }
     }
-    context.answer(|| verdict_table(&lines).to_string(), || &lines)?;
+    context.answer(|| diagnosis_table(&lines).to_string(), || &lines)?;
     if let Some(stall) = stall {
         context.note(&stall);
     }

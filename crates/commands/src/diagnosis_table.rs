@@ -4,7 +4,7 @@ use highwater_diagnosis::Line;
 use highwater_terminal::Table;
 
 /// One row for each line.
-pub(crate) fn verdict_table(lines: &[Line]) -> Table {
+pub(crate) fn diagnosis_table(lines: &[Line]) -> Table {
     let mut table = Table::new(["TOPIC", "PARTITION", "PROGRESS", "CAUSE", "EXPLANATION"]);
     for line in lines {
         let partition = line.partition;
