@@ -296,9 +296,10 @@ fn a_controller_whose_majority_is_gone_for_good_begins_again_with_the_broker_tha
     let places = scene.topic("events", 3);
     let load = scene.load(places.clone());
     wait_for_acks_in(&load, &places, 50);
-    for broker in [2, 3] {
-        scene.cluster.kill(broker).unwrap();
-    }
+    scene.cluster.kill(2).unwrap();
+    // Broker 1 now has every acknowledged batch. Otherwise it might not know a writer at all.
+    wait_for_acks_in(&load, &places, 50);
+    scene.cluster.kill(3).unwrap();
     scene.cluster.kill(1).unwrap();
     let shown = offline_recover(&scene, 1, &[]).unwrap_err();
     assert!(shown.contains("controllers: brokers 1, 2, 3"), "{shown}");
