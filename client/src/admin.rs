@@ -76,6 +76,8 @@ mod cluster;
 #[cfg(feature = "tools")]
 mod connections;
 mod dead_letters;
+#[cfg(feature = "tools")]
+mod erasure;
 mod group;
 mod health;
 mod leadership;

@@ -128,9 +128,9 @@ pub use health::{Event, Health, Problem, ProblemKind, Statistics};
 pub use highwater_proto::batch::{BatchBuilder, Compression, Header, Headers, NewRecord};
 #[cfg(feature = "tools")]
 pub use highwater_proto::description::{
-    BackupStatus, Balancing, CopyProgress, DamagedRange, LostRecords, OngoingMove, PlannedMove,
-    Point, Pruning, Release, RestorePlan, RestoreProgress, RestoredTopic, TopicInPoint,
-    VerifiedPoint,
+    BackupStatus, Balancing, CopyProgress, DamagedRange, ErasureCheck, ErasureStatus, ErasureStep,
+    LostRecords, OngoingMove, PlannedMove, Point, Pruning, Release, RestorePlan, RestoreProgress,
+    RestoredTopic, TopicInPoint, VerifiedPoint,
 };
 pub use highwater_proto::description::{
     BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, CompactionStatus,

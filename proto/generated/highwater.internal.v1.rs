@@ -433,6 +433,187 @@ impl HoldCause {
         }
     }
 }
+/// A request to erase the records with certain keys. All of this file needs feature level 10.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Erasure {
+    /// Counts the requests of the cluster.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// When it was requested, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub requested_ms: i64,
+    /// 16 random bytes, the key of the hash function.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub salt: ::prost::bytes::Bytes,
+    /// The SipHash-2-4 of each key, with 16 bytes each, in ascending order.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub digests: ::prost::bytes::Bytes,
+    /// In the order of their ids. None: only the bytes of removed records are erased.
+    #[prost(message, repeated, tag = "5")]
+    pub topics: ::prost::alloc::vec::Vec<ErasedTopic>,
+    /// Whether older restore points are dropped instead of waited for.
+    #[prost(bool, tag = "6")]
+    pub drops_backups: bool,
+    /// How far it has come.
+    #[prost(message, optional, tag = "7")]
+    pub progress: ::core::option::Option<ErasureProgress>,
+    /// Whether the request was for all topics.
+    #[prost(bool, tag = "8")]
+    pub is_of_all_topics: bool,
+}
+/// A topic from which keys are erased.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasedTopic {
+    /// Its id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// For each partition, the offset below which records are erased.
+    #[prost(uint64, repeated, tag = "3")]
+    pub end_offsets: ::prost::alloc::vec::Vec<u64>,
+}
+/// The part of an erasure that changes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureProgress {
+    /// The current step.
+    #[prost(enumeration = "super::super::v1::ErasureStep", tag = "1")]
+    pub step: i32,
+    /// Counts the steps that were begun.
+    #[prost(uint64, tag = "2")]
+    pub round: u64,
+    /// A sum that changes whenever a replica of the topics is added or removed, as of the round's start.
+    #[prost(uint64, tag = "3")]
+    pub placement: u64,
+    /// The brokers that have finished the round.
+    #[prost(uint32, repeated, tag = "4")]
+    pub reported_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// In the backups step: restore points up to this number may hold erased records.
+    #[prost(uint64, tag = "5")]
+    pub last_old_point: u64,
+    /// When it was completed, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "6")]
+    pub completed_ms: ::core::option::Option<i64>,
+}
+/// The erasures that the controller knows.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErasureState {
+    /// The id of the last request.
+    #[prost(uint64, tag = "1")]
+    pub last_id: u64,
+    /// All pending erasures and the newest complete ones, by id.
+    #[prost(message, repeated, tag = "2")]
+    pub erasures: ::prost::alloc::vec::Vec<Erasure>,
+}
+/// A change of that state.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErasureEvent {
+    /// Which.
+    #[prost(oneof = "erasure_event::Event", tags = "1, 2, 3, 4")]
+    pub event: ::core::option::Option<erasure_event::Event>,
+}
+/// Nested message and enum types in `ErasureEvent`.
+pub mod erasure_event {
+    /// Which.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Event {
+        /// A new erasure.
+        #[prost(message, tag = "1")]
+        Requested(super::Erasure),
+        /// An erasure has new progress.
+        #[prost(message, tag = "2")]
+        Advanced(super::ErasureAdvanced),
+        /// A topic that is being restored joins an erasure.
+        #[prost(message, tag = "3")]
+        Extended(super::ErasureExtended),
+        /// A complete erasure is forgotten.
+        #[prost(message, tag = "4")]
+        Forgotten(super::ErasureForgotten),
+    }
+}
+/// An erasure has new progress.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureAdvanced {
+    /// The erasure.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Its progress from now on.
+    #[prost(message, optional, tag = "2")]
+    pub progress: ::core::option::Option<ErasureProgress>,
+}
+/// A topic joins an erasure.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureExtended {
+    /// The erasure.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The topic.
+    #[prost(message, optional, tag = "2")]
+    pub topic: ::core::option::Option<ErasedTopic>,
+}
+/// A complete erasure is forgotten.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureForgotten {
+    /// The erasure.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+/// A command about erasures, for the active controller.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ErasureCommand {
+    /// Which.
+    #[prost(oneof = "erasure_command::Command", tags = "1, 2, 3")]
+    pub command: ::core::option::Option<erasure_command::Command>,
+}
+/// Nested message and enum types in `ErasureCommand`.
+pub mod erasure_command {
+    /// Which.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Command {
+        /// Begin an erasure. The controller sets its id and its progress.
+        #[prost(message, tag = "1")]
+        Request(super::Erasure),
+        /// A broker has finished a round, or has found a record while confirming.
+        #[prost(message, tag = "2")]
+        Report(super::ErasureReport),
+        /// The bucket holds no erased record.
+        #[prost(message, tag = "3")]
+        Complete(super::CompleteErasureCommand),
+    }
+}
+/// A broker's result of a round.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureReport {
+    /// The erasure.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The round.
+    #[prost(uint64, tag = "2")]
+    pub round: u64,
+    /// The broker.
+    #[prost(uint32, tag = "3")]
+    pub broker_id: u32,
+    /// Whether it still has a record that must be erased.
+    #[prost(bool, tag = "4")]
+    pub has_match: bool,
+    /// Its time, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub at_ms: i64,
+}
+/// Ends the backups step.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteErasureCommand {
+    /// The erasure.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The round in which the bucket was checked.
+    #[prost(uint64, tag = "2")]
+    pub round: u64,
+    /// The time, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub at_ms: i64,
+}
 /// Events of the controller group (group 0), in an entry of kind events.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ControllerEvents {
@@ -449,7 +630,7 @@ pub struct ControllerEvent {
     /// Which.
     #[prost(
         oneof = "controller_event::Event",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub event: ::core::option::Option<controller_event::Event>,
 }
@@ -536,6 +717,9 @@ pub mod controller_event {
         /// New configs of a group.
         #[prost(message, tag = "26")]
         GroupConfigsSet(super::GroupConfigsSet),
+        /// An erasure was requested or has advanced. Needs feature level 10.
+        #[prost(message, tag = "27")]
+        Erasure(super::ErasureEvent),
     }
 }
 /// Keys of the brokers' configuration change for the whole cluster. Needs feature level 5.
@@ -981,7 +1165,7 @@ pub struct PruneBackupCommand {
     pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Restores all that a point has into an empty cluster.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreClusterCommand {
     /// The point.
     #[prost(message, optional, tag = "1")]
@@ -1001,6 +1185,9 @@ pub struct RestoreClusterCommand {
     /// Check only.
     #[prost(bool, tag = "6")]
     pub validate_only: bool,
+    /// The erasures that the bucket lists as pending.
+    #[prost(message, repeated, tag = "7")]
+    pub erasures: ::prost::alloc::vec::Vec<Erasure>,
 }
 /// Creates a topic whose partitions begin with what a kept point has of another.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1041,6 +1228,9 @@ pub struct RestoreTopicCommand {
     /// As TopicRestore.started_ms.
     #[prost(int64, optional, tag = "12")]
     pub started_ms: ::core::option::Option<i64>,
+    /// The topic in the point, as an erasure that does not name it would include it.
+    #[prost(message, optional, tag = "13")]
+    pub erasable: ::core::option::Option<ErasedTopic>,
 }
 /// An object in the bucket: a chunk with frames of one partition, or a page that lists other objects.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1072,6 +1262,10 @@ pub struct RemoteObject {
     /// CRC-32C of its footer.
     #[prost(fixed32, tag = "9")]
     pub footer_crc: u32,
+    /// Of a chunk that an erasure has changed: the size of its frames, which is not that of its span.
+    /// Needs feature level 10.
+    #[prost(uint64, optional, tag = "10")]
+    pub frame_bytes: ::core::option::Option<u64>,
 }
 /// A summary of frames whose offsets follow each other.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1444,7 +1638,7 @@ pub struct ExecuteRequest {
     /// Which.
     #[prost(
         oneof = "execute_request::Command",
-        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28, 29, 30"
+        tags = "2, 3, 4, 5, 6, 7, 8, 20, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 21, 22, 24, 25, 26, 27, 28, 29, 30, 31"
     )]
     pub command: ::core::option::Option<execute_request::Command>,
 }
@@ -1537,6 +1731,9 @@ pub mod execute_request {
         /// Change configs of a group.
         #[prost(message, tag = "30")]
         AlterGroupConfigs(super::AlterGroupConfigsCommand),
+        /// Begin an erasure, or report on one.
+        #[prost(message, tag = "31")]
+        Erasure(super::ErasureCommand),
     }
 }
 /// Raise the feature level.
@@ -2055,6 +2252,9 @@ pub struct ControllerSnapshot {
     /// The groups that set configs.
     #[prost(message, repeated, tag = "20")]
     pub group_configs: ::prost::alloc::vec::Vec<GroupConfigsSet>,
+    /// Absent if no erasure was ever requested.
+    #[prost(message, optional, tag = "21")]
+    pub erasures: ::core::option::Option<ErasureState>,
 }
 /// A replica that is a member of no group any more and that its broker may still hold.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3167,7 +3367,7 @@ pub struct TransactionAnnounced {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionEvent {
     /// Which.
-    #[prost(oneof = "partition_event::Event", tags = "1, 2, 3, 10, 8, 11, 12, 13")]
+    #[prost(oneof = "partition_event::Event", tags = "1, 2, 3, 10, 8, 11, 12, 13, 14")]
     pub event: ::core::option::Option<partition_event::Event>,
 }
 /// Nested message and enum types in `PartitionEvent`.
@@ -3199,7 +3399,23 @@ pub mod partition_event {
         /// Records of a queue are locked or acknowledged.
         #[prost(message, tag = "13")]
         QueueStep(super::QueueStep),
+        /// The leader has done its part of a round of an erasure. Needs feature level 10.
+        #[prost(message, tag = "14")]
+        ErasureChecked(super::ErasureChecked),
     }
+}
+/// No recorded chunk holds a record that an erasure removes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureChecked {
+    /// Names the erasure and its round.
+    #[prost(fixed64, tag = "1")]
+    pub round: u64,
+    /// The leader's term. None of the names that it has given out until now will be recorded.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// Where the chunks ended that it has checked. If another was recorded since, the event changes nothing.
+    #[prost(uint64, tag = "3")]
+    pub uploaded_end: u64,
 }
 /// An object was written to the bucket and read back. One that does not fit the recorded ones changes nothing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3305,6 +3521,9 @@ pub struct RemoteLog {
     /// Aborted transactions that end below this offset are known from chunks only.
     #[prost(uint64, tag = "4")]
     pub aborted_moved_below: u64,
+    /// The rounds of the latest `ErasureChecked` events, the oldest first.
+    #[prost(fixed64, repeated, tag = "5")]
+    pub checked_rounds: ::prost::alloc::vec::Vec<u64>,
 }
 /// How far a producer had got when it made room for another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3650,6 +3869,9 @@ pub struct CleanedLog {
     /// The first tombstone or abort marker below it.
     #[prost(uint64, optional, tag = "5")]
     pub first_tombstone: ::core::option::Option<u64>,
+    /// Compaction has changed only entries below this index. Absent: `rewritten_below`.
+    #[prost(uint64, optional, tag = "6")]
+    pub compacted_below: ::core::option::Option<u64>,
 }
 /// Sign of life of a broker, and what it heard of the one that it is sent to.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4218,7 +4440,7 @@ pub struct FetchRangeResponse {
     /// Frames as in a segment whose salt is 0; empty if the first entry is not here, or not known to be committed.
     #[prost(bytes = "bytes", tag = "1")]
     pub frames: ::prost::bytes::Bytes,
-    /// Entries below this index may have been changed by compaction.
+    /// Entries below this index may have been changed by compaction or an erasure.
     #[prost(uint64, tag = "2")]
     pub rewritten_below: u64,
     /// Whether the replica has failed, or knows of damage anywhere in its log.
@@ -4239,6 +4461,9 @@ pub struct FetchRangeResponse {
     /// The log that they come from was clean below this offset.
     #[prost(uint64, tag = "8")]
     pub clean_offset: u64,
+    /// Compaction has changed only entries below this index. Absent: `rewritten_below`.
+    #[prost(uint64, optional, tag = "9")]
+    pub compacted_below: ::core::option::Option<u64>,
 }
 /// Bytes to the broker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4297,6 +4522,10 @@ pub struct RemoteFooter {
     /// Of a page: the objects that it lists, in order.
     #[prost(message, repeated, tag = "5")]
     pub objects: ::prost::alloc::vec::Vec<RemoteObject>,
+    /// Of a chunk that an erasure has changed: the running total at which its span ends, which is not
+    /// that of its last block. Needs feature level 10.
+    #[prost(uint64, optional, tag = "6")]
+    pub end_bytes: ::core::option::Option<u64>,
 }
 /// Asks for batches.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

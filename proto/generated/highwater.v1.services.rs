@@ -269,6 +269,47 @@ pub mod connections_service_client {
         }
     }
 }
+pub mod erasure_service {
+    use crate::rpc;
+    pub static ERASE: rpc::Unary<super::EraseRequest, super::EraseResponse> =
+        rpc::Unary::new("/highwater.v1.ErasureService/Erase");
+    pub static DESCRIBE_ERASURES: rpc::Unary<super::DescribeErasuresRequest, super::DescribeErasuresResponse> =
+        rpc::Unary::new("/highwater.v1.ErasureService/DescribeErasures");
+    pub static VERIFY_ERASURE: rpc::Unary<super::VerifyErasureRequest, super::VerifyErasureResponse> =
+        rpc::Unary::new("/highwater.v1.ErasureService/VerifyErasure");
+}
+pub mod erasure_service_client {
+    use crate::rpc;
+    #[derive(Debug, Clone)]
+    pub struct ErasureServiceClient<T>(rpc::Client<T>);
+    impl<T: rpc::Transport> ErasureServiceClient<T> {
+        pub fn new(transport: T) -> Self {
+            Self(rpc::Client::new(transport))
+        }
+        #[must_use]
+        pub fn max_decoding_message_size(self, bytes: usize) -> Self {
+            Self(self.0.max_decoding_message_size(bytes))
+        }
+        pub fn erase(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EraseRequest>,
+        ) -> rpc::Call<'_, super::EraseResponse> {
+            self.0.unary(&super::erasure_service::ERASE, request.into_request())
+        }
+        pub fn describe_erasures(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeErasuresRequest>,
+        ) -> rpc::Call<'_, super::DescribeErasuresResponse> {
+            self.0.unary(&super::erasure_service::DESCRIBE_ERASURES, request.into_request())
+        }
+        pub fn verify_erasure(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyErasureRequest>,
+        ) -> rpc::Call<'_, super::VerifyErasureResponse> {
+            self.0.unary(&super::erasure_service::VERIFY_ERASURE, request.into_request())
+        }
+    }
+}
 pub mod fetch_service {
     use crate::rpc;
     pub static FETCH: rpc::Unary<super::FetchRequest, super::FetchResponse> =

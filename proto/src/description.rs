@@ -9,6 +9,7 @@
 
 mod backup;
 mod cluster;
+mod erasure;
 mod group;
 #[cfg(feature = "serde")]
 mod json;
@@ -28,6 +29,7 @@ pub use cluster::{
     BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, Finding, HealthState,
     MissingBroker, join_address,
 };
+pub use erasure::{ErasureCheck, ErasureStatus, ErasureStep};
 pub use group::{
     FencedMember, GroupDescription, GroupKind, GroupState, GroupSummary, MemberClock,
     MemberDescription, MemberState, PausedPartition,

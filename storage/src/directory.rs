@@ -47,6 +47,8 @@ pub(crate) struct Directory {
     pub(crate) has_leaving: AtomicBool,
     /// Whether records were removed that no purge has begun with.
     pub(crate) has_removals: AtomicBool,
+    /// Each purge without a limit on its copies holds a clone.
+    pub(crate) full_purges: Arc<()>,
     /// Whether a repair waits for a checkpoint that has not begun.
     pub(crate) wants_checkpoint: AtomicBool,
 }

@@ -79,6 +79,16 @@ fn request(method: &str) -> Vec<u8> {
             partitions: vec![fetch()],
             max_bytes: 1
         }),
+        "Erase" => {
+            let topic = v1::TopicToErase {
+                name: topic,
+                ..Default::default()
+            };
+            message!(EraseRequest {
+                topics: vec![topic],
+                validate_only: true
+            })
+        }
         "Search" => message!(SearchRequest {
             partition: partition()
         }),

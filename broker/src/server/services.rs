@@ -193,6 +193,14 @@ impl Services<'_> {
         }
     }
 
+    fn erasures(&self) -> ops::Erasures {
+        ops::Erasures {
+            controller: self.node.controller.clone(),
+            partitions: self.partitions.clone(),
+            bucket: self.node.bucket.clone(),
+        }
+    }
+
     fn scrubbing(&self) -> ops::Scrubbing {
         ops::Scrubbing {
             partitions: self.partitions.clone(),
@@ -232,6 +240,7 @@ impl Services<'_> {
             placement: self.placement(),
             recovery: self.recovery(),
             scrubbing: self.scrubbing(),
+            erasures: self.erasures(),
             backups: self.backups(),
         }
     }

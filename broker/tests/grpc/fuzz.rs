@@ -270,6 +270,20 @@ fn methods() -> Vec<(&'static str, Vec<u8>)> {
             .encode_to_vec(),
         ),
         (
+            "/highwater.v1.ErasureService/Erase",
+            v1::EraseRequest {
+                topics: vec![v1::TopicToErase {
+                    name: fuzzed(),
+                    end_offsets: vec![1],
+                    ..Default::default()
+                }],
+                keys: vec!["k".into()],
+                validate_only: true,
+                ..Default::default()
+            }
+            .encode_to_vec(),
+        ),
+        (
             "/highwater.v1.ScrubService/Scrub",
             v1::ScrubRequest {
                 topic: fuzzed(),

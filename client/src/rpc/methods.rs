@@ -113,6 +113,12 @@ methods! {
         FINISH_SCHEMA_IMPORT(FinishSchemaImportRequest) -> FinishSchemaImportResponse;
     }
     #[cfg(feature = "tools")]
+    erasure_service {
+        ERASE(EraseRequest) -> EraseResponse;
+        DESCRIBE_ERASURES(DescribeErasuresRequest) -> DescribeErasuresResponse;
+        VERIFY_ERASURE(VerifyErasureRequest) -> VerifyErasureResponse;
+    }
+    #[cfg(feature = "tools")]
     scrub_service {
         SCRUB(ScrubRequest) -> ScrubResponse;
     }

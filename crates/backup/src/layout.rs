@@ -5,6 +5,7 @@
 //!         points/NUMBER-TENURE/...     what a point has written; later points may name it too
 //!         roots/NUMBER-TENURE          written last
 //!         claims/OTHER                 the cluster OTHER needs these objects
+//!         erasures/ID                  a pending erasure, which a restore must carry out
 //! ```
 
 use highwater_controller::backup::PointId;
@@ -15,6 +16,7 @@ pub(crate) const TOPICS: &str = "topics";
 pub(crate) const POINTS: &str = "points";
 pub(crate) const ROOTS: &str = "roots";
 pub(crate) const CLAIMS: &str = "claims";
+pub(crate) const ERASURES: &str = "erasures";
 
 /// The path of a point's root, or the folder of its other objects.
 pub(crate) fn path_in(folder: &str, id: PointId) -> String {

@@ -6,6 +6,7 @@
 //! active controller's broker then [completes](Draft::complete) the point with its [`Root`].
 //! A restored replica begins with the [`Seed`] of an entry. The [`collector`] deletes what no kept
 //! point names, and no later one can. A [`Repair`] writes lost objects again from a log.
+//! [`erasure`] takes records out of chunks, and checks that no object has them any more.
 //!
 //! All of it blocks, and reaches the bucket through [`Objects`]. The caller captures, in the
 //! [`order`] of the steps.
@@ -13,6 +14,7 @@
 pub mod collector;
 mod draft;
 mod entry;
+pub mod erasure;
 pub mod later;
 mod layout;
 mod objects;

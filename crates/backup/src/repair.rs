@@ -96,7 +96,7 @@ impl Repair<'_> {
             return Ok(false);
         }
         let cut = (self.cut)(lost.span.start(), lost.span.offsets.end, self.chunk_bytes);
-        match cut.map(|cut| cut.encode(lost.name.clone())) {
+        match cut.map(|cut| cut.ending_at(lost.span.end()).encode(lost.name.clone())) {
             Some(Ok((chunk, bytes))) if chunk == *lost => {
                 self.objects.put(&chunk.to_string(), bytes)?;
                 Ok(true)
@@ -121,6 +121,7 @@ impl Repair<'_> {
             let Some(cut) = (self.cut)(place, end, chunk_bytes) else {
                 return Ok(None);
             };
+            let cut = cut.ending_at(lost.span.end());
             let (chunk, bytes) = cut.encode(self.next_name()).map_err(Error::Unavailable)?;
             self.objects.put(&chunk.to_string(), bytes)?;
             place = chunk.span.end();
@@ -141,8 +142,8 @@ impl Repair<'_> {
         }
     }
 
-    /// Where a replacement must begin to end at the same running total of bytes as the lost object.
-    /// `None` if there can be none.
+    /// Where a replacement begins. After a trim, that is so far on that it ends at the same running
+    /// total of bytes as the lost object. `None` if there can be none.
     fn start_of_replacement(&self, lost: &Object, chunk_bytes: u64) -> Option<Place> {
         let span = &lost.span;
         let offset = span.offsets.start.max(self.log_start);
@@ -155,10 +156,12 @@ impl Repair<'_> {
                 .span()
                 .end();
         }
-        let bytes = span.bytes.end.checked_sub(measured.bytes)?;
-        let is_trimmed = offset > span.offsets.start;
-        let fits = measured.offset == span.offsets.end && (is_trimmed || bytes == span.bytes.start);
-        fits.then_some(Place { offset, bytes })
+        let bytes = if offset > span.offsets.start {
+            span.bytes.end.saturating_sub(measured.bytes)
+        } else {
+            span.bytes.start
+        };
+        (measured.offset == span.offsets.end).then_some(Place { offset, bytes })
     }
 
     fn write_page(&mut self, run: &[Object]) -> Result<Object, Error> {

@@ -64,6 +64,7 @@ impl<'a> Seed<'a> {
         let cleaned = Cleaned {
             version: last.0,
             rewritten_below: last.next(),
+            compacted_below: last.next(),
             as_of: last,
             ..Cleaned::NEVER
         };

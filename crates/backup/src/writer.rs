@@ -32,7 +32,8 @@ pub struct Capture {
     pub group: GroupId,
     /// Its epoch in the controller.
     pub epoch: u64,
-    /// The bucket may have lost pieces of it that points up to this number have written.
+    /// The pieces of it that points up to this number have written are not named again, because the
+    /// bucket may have lost them, or they may hold erased records.
     pub suspect_until: Option<u64>,
     /// What it held.
     pub held: Captured,
@@ -69,6 +70,8 @@ pub struct Writer<'a> {
     entries: wire::PointEntries,
     entry_bytes: u64,
     parts: Vec<wire::PointPart>,
+    /// See [`Writer::without_packs_until`].
+    last_old_pack: Option<u64>,
 }
 
 impl<'a> Writer<'a> {
@@ -92,9 +95,18 @@ impl<'a> Writer<'a> {
             entries: wire::PointEntries::default(),
             entry_bytes: 0,
             parts: Vec::new(),
+            last_old_pack: None,
         };
         writer.pack.0 = writer.new_path("pack");
         writer
+    }
+
+    /// Names none of the shared objects that points up to this number have written. Otherwise the
+    /// pieces of other partitions would keep erased records in the bucket.
+    #[must_use]
+    pub fn without_packs_until(mut self, number: Option<u64>) -> Self {
+        self.last_old_pack = number;
+        self
     }
 
     /// Writes all captures. Returns the parts with their entries, and the groups that have one.
@@ -276,8 +288,10 @@ impl<'a> Writer<'a> {
         let Some((pack, _)) = &piece.pack else {
             return true;
         };
-        layout::point_at(pack)
-            .is_some_and(|id| self.number.saturating_sub(id.number) < Self::PACK_LIFE)
+        layout::point_at(pack).is_some_and(|id| {
+            self.number.saturating_sub(id.number) < Self::PACK_LIFE
+                && self.last_old_pack.is_none_or(|last| id.number > last)
+        })
     }
 
     fn pack(&mut self, bytes: &[u8]) -> Result<(String, u64), Error> {

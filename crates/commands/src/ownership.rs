@@ -8,7 +8,7 @@ use highwater_client::{Admin, Client, ProducerBuilder};
 pub struct Ownership {
     /// Proceed even if the topic belongs to an app; this can corrupt the app's state
     #[arg(long)]
-    override_owner: bool,
+    pub(crate) override_owner: bool,
 }
 
 impl Ownership {

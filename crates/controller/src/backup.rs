@@ -242,7 +242,7 @@ impl Backup {
     }
 
     /// The numbers of the points that a hold or a restore needs.
-    fn in_use(&self) -> BTreeSet<u64> {
+    pub(crate) fn in_use(&self) -> BTreeSet<u64> {
         let held = self.hold.iter().flat_map(|hold| &hold.points).copied();
         held.chain(self.restores.values().map(|restore| restore.point))
             .collect_tree()

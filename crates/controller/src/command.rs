@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::backup::BackupCommand;
 use super::balance::Disks;
+use super::erasure::ErasureCommand;
 use super::group_configs::AlterGroupConfigs;
 use super::image::{Broker, BrokerState, Listener, Start};
 
@@ -105,6 +106,8 @@ pub enum Command {
     },
     /// Take a point, restore from one, or end the hold.
     Backup(BackupCommand),
+    /// Begin an erasure, or report on one.
+    Erasure(ErasureCommand),
     /// Change users, access rules or quotas.
     AlterPolicy {
         /// The change.

@@ -159,6 +159,15 @@ pub enum Error {
         /// Why, and what to do.
         problem: String,
     },
+    /// The pending erasures leave no room for another.
+    #[error(
+        "{pending} erasures are pending, and at most 100 with about 190,000 keys in all can be. \
+         Wait until some are complete: `highwater erase status` shows what they wait for"
+    )]
+    TooManyErasures {
+        /// How many are pending.
+        pending: usize,
+    },
     /// There is no change of replicas to undo.
     #[error(
         "no change of replicas is under way that could be cancelled. Those of a \
@@ -349,6 +358,7 @@ impl Error {
             Self::OtherTopicId { .. } => Reason::UnknownTopicId,
             Self::InvalidPartitions { .. } => Reason::InvalidPartitions,
             Self::TooManyPartitions { .. }
+            | Self::TooManyErasures { .. }
             | Self::TooManyConfiguredGroups { .. }
             | Self::GroupConfigsTooLarge { .. } => Reason::LimitExceeded,
             Self::InvalidReplicationFactor { .. } => Reason::InvalidReplicationFactor,

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use wire::controller_event::Event as WireEvent;
 
 use super::backup::BackupEvent;
+use super::erasure::ErasureEvent;
 use super::feature::{FIRST_FEATURE_LEVEL, is_known_version};
 use super::image::{Broker, BrokerState, Topic};
 use super::partition::{Partition, Recovery, ReplicaAssignment};
@@ -110,6 +111,8 @@ pub(super) enum Event {
     Backup(BackupEvent),
     /// All configs that a group sets from now on.
     GroupConfigsSet { group: String, overrides: Overrides },
+    /// An erasure was requested or has advanced.
+    Erasure(ErasureEvent),
 }
 
 impl Event {
@@ -198,6 +201,7 @@ variants! {
         BucketBound { identity } as wire::BucketBound;
         Backup(event) as wire::BackupEvent;
         GroupConfigsSet { group: group_id, overrides: configs } as wire::GroupConfigsSet;
+        Erasure(event) as wire::ErasureEvent;
     } else "it holds an event of an unknown kind"
 }
 

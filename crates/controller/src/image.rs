@@ -26,6 +26,7 @@ use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
 use super::backup::Backup;
+use super::erasure::Erasures;
 use super::feature::{Feature, LATEST_FEATURE_LEVEL};
 use super::group_configs::GroupConfigs;
 use super::name::folded;
@@ -77,6 +78,7 @@ pub struct ClusterImage {
     maintenance: Arc<BTreeSet<BrokerId>>,
     bucket: Option<Uuid>,
     backup: Arc<Backup>,
+    erasures: Arc<Erasures>,
 }
 
 impl Default for ClusterImage {
@@ -107,6 +109,7 @@ impl Default for ClusterImage {
             maintenance: Arc::default(),
             bucket: None,
             backup: Arc::default(),
+            erasures: Arc::default(),
         }
     }
 }
@@ -214,6 +217,11 @@ impl ClusterImage {
     /// The identity of the cluster's bucket, if it has one. Only a reset changes it.
     pub fn bucket(&self) -> Option<Uuid> {
         self.bucket
+    }
+
+    /// The pending erasures, and the newest complete ones.
+    pub fn erasures(&self) -> &Erasures {
+        &self.erasures
     }
 
     /// Whether a version that balances by itself founded the cluster. Older versions drop this from
@@ -365,6 +373,7 @@ impl ClusterImage {
             maintenance: Arc::new(parts.maintenance),
             bucket: parts.bucket,
             backup: Arc::new(parts.backup),
+            erasures: Arc::new(parts.erasures),
             ..Self::default()
         };
         for topic in &parts.topics {
@@ -394,6 +403,7 @@ pub(super) struct Parts {
     pub(super) maintenance: BTreeSet<BrokerId>,
     pub(super) bucket: Option<Uuid>,
     pub(super) backup: Backup,
+    pub(super) erasures: Erasures,
 }
 
 fn no_topic(id: TopicId) -> String {

@@ -15,6 +15,7 @@ mod command;
 mod coordinators;
 mod delta;
 mod encoding;
+pub mod erasure;
 mod error;
 mod event;
 mod feature;

@@ -5,6 +5,7 @@ mod backup;
 mod brokers;
 mod cancelling;
 mod draining;
+mod erasure;
 mod features;
 mod group_configs;
 mod limits;
@@ -110,7 +111,7 @@ impl ControllerMachine {
                 level,
                 capable_runs,
             } => self.raise_feature_level(level, &capable_runs),
-            Command::CreateTopic(command) => self.create_topic(command, disks, None),
+            Command::CreateTopic(command) => self.create_topic(command, disks, Vec::new()),
             Command::AlterTopic(command) => self.alter_topic(command),
             Command::AlterGroupConfigs(command) => self.alter_group_configs(command),
             Command::AddPartitions(command) => self.add_partitions(&command, disks),
@@ -157,6 +158,7 @@ impl ControllerMachine {
             Command::SetMaintenance { broker, enabled } => self.set_maintenance(broker, enabled),
             Command::BindBucket { identity } => self.bind_bucket(identity),
             Command::Backup(command) => self.decide_backup(command, disks),
+            Command::Erasure(command) => self.decide_erasure(command),
         }
     }
 

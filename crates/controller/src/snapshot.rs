@@ -52,6 +52,7 @@ pub(super) fn encode(image: &ClusterImage) -> Bytes {
             .collect(),
         bucket_identity: zero_as_none::encode(&image.bucket()),
         backup: omit_default::encode(image.backup()),
+        erasures: omit_default::encode(image.erasures()),
         was_founded_balancing: image.was_founded_balancing,
         policy_index: image.policy_index().0,
         policy: Some(image.policy().snapshot())
@@ -94,6 +95,7 @@ fn image_of(snapshot: &[u8]) -> Result<ClusterImage, String> {
         cluster_id: zero_as_none::decode(snapshot.cluster_id)?,
         bucket: zero_as_none::decode(snapshot.bucket_identity)?,
         backup: omit_default::decode(snapshot.backup)?,
+        erasures: omit_default::decode(snapshot.erasures)?,
         feature_level: snapshot.feature_level,
         was_founded_balancing: snapshot.was_founded_balancing,
         next: NextIds {
@@ -177,6 +179,7 @@ mod tests {
             was_founded_balancing: false,
             bucket: None,
             backup: Default::default(),
+            erasures: Default::default(),
             cluster_config: Default::default(),
             group_configs: Default::default(),
             maintenance: Default::default(),

@@ -130,6 +130,7 @@ variants! {
         SetMaintenance { broker: broker_id, enabled } as wire::MaintenanceSet;
         BindBucket { identity } as wire::BucketBound;
         Backup(command) as wire::BackupCommand;
+        Erasure(command) as wire::ErasureCommand;
         !Found;
         !ChangeClusterId;
         !Fork;

@@ -12,6 +12,7 @@ mod connections;
 mod decode;
 mod due_partitions;
 mod encode;
+mod erasures;
 mod fetch;
 mod groups;
 mod in_flight;

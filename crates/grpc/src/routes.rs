@@ -18,6 +18,7 @@ use crate::auth::Auth;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::connections::Connections;
+use crate::erasures::Erasures;
 use crate::fetch::Fetch;
 use crate::groups::Groups;
 use crate::offsets::Offsets;
@@ -152,6 +153,11 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Methods {
             GET_SCHEMA_SETTINGS: get_schema_settings,
             ALTER_SCHEMA_SETTINGS: alter_schema_settings,
             FINISH_SCHEMA_IMPORT: finish_schema_import,
+        }
+        erasure_service for Erasures(operations.erasures.clone()) => {
+            ERASE: erase,
+            DESCRIBE_ERASURES: describe_erasures,
+            VERIFY_ERASURE: verify_erasure,
         }
         scrub_service for Scrub(operations.scrubbing.clone()) => { SCRUB: scrub }
         search_service for Search(Arc::clone(&operations.searcher)) => { SEARCH: search }

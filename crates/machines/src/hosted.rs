@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use highwater_consensus::{
-    Acks, Answer, FoundLog, GroupId, RepairStep, ReplicaId, Reply, Request, ShardOperation, Shards,
+    Acks, Answer, FoundLog, GroupId, RepairStep, ReplicaId, Reply, Request, RewriteStep,
+    ShardOperation, Shards,
 };
 use highwater_controller::SharedMap;
 use highwater_coordinator::CoordinatorView;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 use tracing::debug;
 
 use super::verification::Verifications;
-use crate::{Command, CommandOf, GroupMachine};
+use crate::{Command, CommandOf, ErasureNotes, GroupMachine};
 
 /// One partition on this broker.
 pub struct HostedPartition {
@@ -61,6 +62,21 @@ impl HostedPartition {
     /// Whether no other replica can repair or serve what is damaged here.
     pub fn is_damage_final(&self) -> bool {
         self.is_sole_replica || self.reader.is_damage_lost()
+    }
+
+    /// Has the shard take a step of a rewrite.
+    ///
+    /// # Errors
+    /// Why it was not taken.
+    pub async fn rewrite<T>(
+        &self,
+        step: impl FnOnce(Answer<T>) -> RewriteStep,
+    ) -> Result<T, highwater_consensus::Error> {
+        let operation = |answer| ShardOperation::Rewrite {
+            replica: ReplicaId(self.reader.id().0),
+            step: step(answer),
+        };
+        self.shards.ask(self.group, operation).await
     }
 
     /// Has the shard take a step of a repair.
@@ -181,6 +197,7 @@ pub struct Hosted {
     leaderships: Arc<Leaderships>,
     producer_budget: Arc<ProducerBudget>,
     verifications: Verifications,
+    erasure_notes: ErasureNotes,
     led_records: Mutex<HashMap<TopicId, Arc<AtomicU64>>>,
 }
 
@@ -212,6 +229,7 @@ impl Hosted {
             leaderships,
             producer_budget: Arc::new(producer_budget),
             verifications: Verifications::new(),
+            erasure_notes: ErasureNotes::default(),
             led_records: Mutex::default(),
         }
     }
@@ -229,6 +247,11 @@ impl Hosted {
     /// The scrubs that changes of replicas wait for.
     pub fn verifications(&self) -> &Verifications {
         &self.verifications
+    }
+
+    /// How far this broker has come with the pending erasures.
+    pub fn erasure_notes(&self) -> &ErasureNotes {
+        &self.erasure_notes
     }
 
     /// Counts changes to the set of local partitions and to their leaders.

@@ -4,6 +4,7 @@
 
 #![expect(missing_docs, reason = "only the broker's own crates use it")]
 
+mod erasure_notes;
 mod hosted;
 mod repair;
 mod scrub;
@@ -13,6 +14,7 @@ mod verification;
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use erasure_notes::{ErasureNote, ErasureNotes};
 use highwater_consensus::machine::{
     CommittedEntry, Decision, InvalidEntry, Machine, NewEntry, Refusal, Role, Timestamp,
 };

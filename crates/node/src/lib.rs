@@ -17,6 +17,7 @@ mod creation;
 mod data_directory;
 mod due_moves;
 mod engine;
+mod eraser;
 mod error;
 mod group_upkeep;
 mod joining;

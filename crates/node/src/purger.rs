@@ -52,7 +52,7 @@ struct Pending {
 
 /// Why a purge is not complete yet.
 #[derive(Debug, thiserror::Error)]
-enum Delay {
+pub(super) enum Delay {
     #[error("a removed file is still being read, or a replica is corrupt or not running")]
     Waiting,
     #[error("checkpoints fail, or cannot remove a file")]
@@ -117,12 +117,16 @@ impl Purger {
         if let Some(due) = due {
             still_pending.extend(self.finish(due, stop).await?);
         }
-        for pending in queue {
-            let (pending, prepared) = self.run_step(pending, stop, prepare).await?;
-            if let Err(error) = prepared {
-                debug!(%error, "a purge could not be prepared");
-            }
-            still_pending.push_back(pending);
+        for mut pending in queue {
+            let store = Arc::clone(&self.store);
+            let stop = stop.clone();
+            let preparing = spawn_blocking(move || {
+                if let Err(error) = prepare(&store, &mut pending, &stop) {
+                    debug!(%error, "a purge could not be prepared");
+                }
+                pending
+            });
+            still_pending.push_back(preparing.await?);
         }
         Ok(still_pending)
     }
@@ -133,24 +137,15 @@ impl Purger {
         mut pending: Pending,
         stop: &CancellationToken,
     ) -> Result<Option<Pending>, JoinError> {
-        let mut checkpoints = 0;
-        let delay = loop {
-            let status;
-            (pending, status) = self.run_step(pending, stop, advance).await?;
-            match status {
-                Ok(PurgeStatus::Complete { kept_segments }) => {
-                    self.report_complete(kept_segments);
-                    return Ok(None);
-                }
-                Ok(PurgeStatus::NeedsCheckpoint) => {
-                    checkpoints += 1;
-                    if checkpoints > MAX_CHECKPOINTS || !self.take_checkpoint(stop).await {
-                        break Delay::Checkpoints;
-                    }
-                }
-                Ok(PurgeStatus::Waiting) => break Delay::Waiting,
-                Err(error) => break Delay::Storage(error),
+        let outcome;
+        (pending.purge, outcome) =
+            complete(&self.store, &self.shards, pending.purge, self.limit, stop).await?;
+        let delay = match outcome {
+            Ok(kept_segments) => {
+                self.report_complete(kept_segments);
+                return Ok(None);
             }
+            Err(delay) => delay,
         };
         if pending.since.elapsed() > self.limit && !stop.is_cancelled() {
             warn!(
@@ -160,28 +155,6 @@ impl Purger {
             );
         }
         Ok(Some(pending))
-    }
-
-    /// False if there was none within the time limit.
-    async fn take_checkpoint(&self, stop: &CancellationToken) -> bool {
-        let checkpointed = self.shards.checkpointed_within(self.limit);
-        stop.run_until_cancelled(checkpointed).await == Some(true)
-    }
-
-    /// Runs `step` on a thread that may block.
-    async fn run_step<T: Send + 'static>(
-        &self,
-        mut pending: Pending,
-        stop: &CancellationToken,
-        step: fn(&Store, &mut Pending, &CancellationToken) -> T,
-    ) -> Result<(Pending, T), JoinError> {
-        let store = Arc::clone(&self.store);
-        let stop = stop.clone();
-        spawn_blocking(move || {
-            let outcome = step(&store, &mut pending, &stop);
-            (pending, outcome)
-        })
-        .await
     }
 
     fn report_complete(&self, kept_segments: usize) {
@@ -212,10 +185,34 @@ fn prepare(
     Ok(())
 }
 
-fn advance(
-    store: &Store,
-    pending: &mut Pending,
+/// Advances a purge, and takes the checkpoints that it needs, each within `patience`. Returns the
+/// purge with the number of segments that keep trimmed records, or with why it is not complete.
+pub(super) async fn complete(
+    store: &Arc<Store>,
+    shards: &Shards<GroupMachine>,
+    mut purge: Purge,
+    patience: Duration,
     stop: &CancellationToken,
-) -> highwater_storage::Result<PurgeStatus> {
-    store.advance_purge(&mut pending.purge, &|| stop.is_cancelled())
+) -> Result<(Purge, Result<usize, Delay>), JoinError> {
+    for _ in 0..=MAX_CHECKPOINTS {
+        let store = Arc::clone(store);
+        let stopped = stop.clone();
+        let advancing = spawn_blocking(move || {
+            let status = store.advance_purge(&mut purge, &|| stopped.is_cancelled());
+            (purge, status)
+        });
+        let status;
+        (purge, status) = advancing.await?;
+        match status {
+            Ok(PurgeStatus::Complete { kept_segments }) => return Ok((purge, Ok(kept_segments))),
+            Ok(PurgeStatus::NeedsCheckpoint) => {}
+            Ok(PurgeStatus::Waiting) => return Ok((purge, Err(Delay::Waiting))),
+            Err(error) => return Ok((purge, Err(Delay::Storage(error)))),
+        }
+        let checkpointed = shards.checkpointed_within(patience);
+        if stop.run_until_cancelled(checkpointed).await != Some(true) {
+            break;
+        }
+    }
+    Ok((purge, Err(Delay::Checkpoints)))
 }

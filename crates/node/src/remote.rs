@@ -1,8 +1,8 @@
 //! The task that keeps this broker's partitions in object storage.
 //!
 //! It looks at every partition in turn, and starts a job where a leader has records to [`upload`],
-//! has lost objects to [`repair`], or a replica has records to [`evict`]. No job starts unless the
-//! [`identity`] shows that the bucket is the cluster's.
+//! has lost objects to [`repair`] or has keys to [`erase`], or where a replica has records to
+//! [`evict`]. No job starts unless the [`identity`] shows that the bucket is the cluster's.
 //!
 //! Beside that, the [`director`] has all brokers take the [`steps`] of the backup's points, and
 //! [`restore`] fills the replicas that begin with one.
@@ -11,6 +11,8 @@ mod backlog;
 mod backup_findings;
 mod collection;
 mod director;
+mod erase;
+mod erased_backups;
 mod evict;
 mod findings;
 mod identity;
@@ -52,6 +54,7 @@ pub(super) use self::identity::{Standing, longest_notice};
 use self::read_back::ReadBack;
 pub(super) use self::steps::PointSteps;
 use self::upload::Waiting;
+use super::eraser::rounds;
 use super::tasks::every;
 
 /// The most looks that a job waits after failures. Each failed upload may leave objects behind.
@@ -91,6 +94,8 @@ struct Jobs {
     read_back: Mutex<ReadBack>,
     /// What the last repair of each log has found, while that matters.
     repairs: Mutex<HashMap<LogId, repair::Checked>>,
+    /// For each log and erasure: the objects that are known to hold none of its records.
+    clean_objects: Mutex<HashMap<(LogId, u64), HashSet<u64>>>,
     /// The coordinators that have got their groups' offsets in a topic that is being restored.
     restored_offsets: Mutex<HashSet<(LogId, TopicId)>>,
     session: tokio::sync::Mutex<Option<steps::Session>>,
@@ -215,6 +220,7 @@ impl Offloading {
             wanted: Mutex::default(),
             read_back: Mutex::new(ReadBack::new(parts.period())),
             repairs: Mutex::default(),
+            clean_objects: Mutex::default(),
             restored_offsets: Mutex::default(),
             session: tokio::sync::Mutex::default(),
             notes: Mutex::default(),
@@ -253,7 +259,8 @@ impl Offloading {
             let log = here.reader.id();
             let known = before.remove(&log);
             let repair = self.jobs.repair_due(&image, here);
-            let has_work = is_tiered || has_lost || repair.is_some();
+            let erases = !rounds::unchecked(&image, here, &parts.peers).is_empty();
+            let has_work = is_tiered || has_lost || repair.is_some() || erases;
             if !has_work && known.as_ref().is_none_or(Tracked::is_idle) {
                 continue;
             }
@@ -273,13 +280,10 @@ impl Offloading {
             }
             let below = unwanted.min(here.shared.remote().end());
             let evicts = below > evict::kept_from(here);
-            // Both give out names, which must be recorded in rising order.
-            if tracked
-                .upload
-                .is_free(upload.is_some() || repair.is_some(), has_bucket)
-            {
-                let job =
-                    Arc::clone(&self.jobs).repair_and_upload(Arc::clone(here), repair, upload);
+            // All three give out names, which must be recorded in rising order.
+            let writes = upload.is_some() || repair.is_some() || erases;
+            if tracked.upload.is_free(writes, has_bucket) {
+                let job = Arc::clone(&self.jobs).write_objects(Arc::clone(here), repair, upload);
                 self.start((log, Kind::Upload), &mut tracked.upload, job);
             }
             if tracked.evict.is_free(evicts || has_lost, has_bucket) {
@@ -293,6 +297,7 @@ impl Offloading {
         lock(&self.jobs.wanted).retain(|log, _| self.tracked.contains_key(log));
         lock(&self.jobs.read_back).forget_old(Instant::now());
         self.jobs.forget_repairs(&image, &hosted);
+        self.jobs.forget_clean_objects(&image);
         self.backlog.observe(overdue_bytes, Instant::now());
         parts.metrics.waiting_bytes.set(waiting_bytes.cast_signed());
     }
@@ -347,8 +352,8 @@ impl Offloading {
 }
 
 impl Jobs {
-    /// A repair that fails does not keep new records from being uploaded.
-    async fn repair_and_upload(
+    /// A repair or an erasure that fails does not keep new records from being uploaded.
+    async fn write_objects(
         self: Arc<Self>,
         here: Arc<HostedPartition>,
         repair: Option<repair::Task>,
@@ -358,11 +363,12 @@ impl Jobs {
             Some(task) => self.repair(&here, task).await,
             None => Ok(()),
         };
+        let erased = self.erase(&here).await;
         let rest = match upload {
             Some(due) => self.upload(here, due).await?,
             None => None,
         };
-        repaired.map(|()| rest)
+        repaired.and(erased).map(|()| rest)
     }
 }
 

@@ -310,7 +310,7 @@ impl Running {
         self.look_after_share_groups();
         self.look_after_bucket(&health);
         let compaction = Arc::new(Throttle::new(self.config.compaction.bytes_per_second));
-        self.start_cleaner(Arc::clone(&compaction));
+        self.start_rewriting(Arc::clone(&compaction));
         let (controller, cluster) = (self.controller.clone(), Arc::clone(&self.cluster));
         let (peers, store) = (self.peers.clone(), Arc::clone(&self.store));
         self.tasks.spawn(live_config::follow(

@@ -5,6 +5,7 @@ mod give_up;
 mod history;
 mod later_records;
 mod restore;
+mod restore_erasures;
 mod restore_plan;
 
 use std::sync::Arc;

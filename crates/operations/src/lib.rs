@@ -18,6 +18,7 @@ mod cluster;
 mod cluster_config;
 mod confirmation;
 mod coordinators;
+mod erasures;
 mod findings;
 mod gaps;
 mod groups;
@@ -57,6 +58,7 @@ pub use backups::{Backups, Restore};
 pub use batch_intake::CheckedBatch;
 pub use cluster::{Cluster, MetadataWatch};
 pub use coordinators::{Coordinators, GroupLags, MeasuredGroups, PartitionLag};
+pub use erasures::Erasures;
 pub use findings::partition_findings;
 pub(crate) use findings::{crash_loop, disk_stalled};
 pub use groups::{

@@ -9,8 +9,8 @@ use highwater_net::login::Authenticator;
 use highwater_net::metrics::Metrics;
 
 use crate::{
-    AccessControl, Appender, Backups, Cluster, Groups, Placement, Queues, Reader, Recovery,
-    Schemas, Scrubbing, Searcher, Topics, Transactions,
+    AccessControl, Appender, Backups, Cluster, Erasures, Groups, Placement, Queues, Reader,
+    Recovery, Schemas, Scrubbing, Searcher, Topics, Transactions,
 };
 
 /// What the handlers of requests work with.
@@ -35,4 +35,5 @@ pub struct Operations {
     pub recovery: Recovery,
     pub scrubbing: Scrubbing,
     pub backups: Backups,
+    pub erasures: Erasures,
 }

@@ -14,9 +14,11 @@
 //!
 //! [`compaction`] removes the records that later ones with the same key have replaced, and
 //! [`remote`] knows those that are in object storage. [`queue`] has the progress of share groups.
+//! [`erasure`] removes the records with certain keys on request.
 
 mod aborted;
 pub mod compaction;
+pub mod erasure;
 mod error;
 mod evicted;
 mod leaderless;

@@ -151,6 +151,7 @@ impl PartitionMachine {
             } => Ok(self.decide_cleaned(config, clean_offset, trusted, now)),
             Command::RecordObject(object) => self.decide_record(*object, None),
             Command::ReplaceObject(new) => self.decide_record(new.object, Some(new.first_number)),
+            Command::NoteErasureChecked(checked) => Ok(remote::propose_checked(checked)),
             Command::ControlQueue(control) => self.decide_control(control, now),
             Command::StepQueue(step) => self.decide_step(*step),
             // The replica answers it, if it leads.

@@ -4,7 +4,7 @@
 //! back, and records it in the log. Whenever enough objects of one level have gathered, it records
 //! a *page* that lists them and takes their place. So the state stays small, and no object is ever
 //! written with other bytes. If the bucket loses an object whose bytes cannot be made again, the
-//! leader records a [`Replacement`] with the same records.
+//! leader records a [`Replacement`] with the same records. An erasure replaces objects likewise.
 //!
 //! This module has the state and the formats. It neither reads nor writes the bucket.
 
@@ -34,6 +34,27 @@ pub struct Remote {
     objects: Vec<Object>,
     /// The term and number of the last name that was recorded. No name at or below it ever will be.
     watermark: (Term, u64),
+    /// The rounds of the latest [`ErasureChecked`] events, the oldest first.
+    checked_rounds: Vec<u64>,
+}
+
+/// More than the erasures that can be pending. A forgotten round would only be checked again.
+const MAX_CHECKED_ROUNDS: usize = 128;
+/// More names than a leader gives out between two objects that it records.
+const NAMES_IN_FLIGHT: u64 = 1 << 32;
+
+/// The event by which a leader says that no recorded chunk holds a record that an erasure removes.
+/// A replica that has applied it also has all records that the erasure concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ErasureChecked {
+    /// Names the erasure and its round.
+    pub round: u64,
+    /// The leader's term. The event raises the watermark above all names that the leader has given
+    /// out, so that garbage collection can delete what failed uploads have left.
+    pub term: Term,
+    /// Where the checked chunks end. An upload that the leader has given up on may still be recorded
+    /// before the event, which then does not count.
+    pub uploaded_end: Offset,
 }
 
 /// Objects that a page lists.
@@ -176,6 +197,25 @@ impl Remote {
         }
     }
 
+    /// Whether a leader has done its part of this round of an erasure.
+    pub fn is_checked(&self, round: u64) -> bool {
+        self.checked_rounds.contains(&round)
+    }
+
+    pub(super) fn note_checked(&mut self, checked: ErasureChecked) {
+        if self.end() > checked.uploaded_end {
+            return;
+        }
+        let last_number = self
+            .next_number(checked.term)
+            .saturating_add(NAMES_IN_FLIGHT);
+        self.watermark = self.watermark.max((checked.term, last_number));
+        if self.checked_rounds.len() >= MAX_CHECKED_ROUNDS {
+            self.checked_rounds.remove(0);
+        }
+        self.checked_rounds.push(checked.round);
+    }
+
     /// Whether an object holds only records below `log_start`.
     pub(super) fn has_expired(&self, log_start: Offset) -> bool {
         let first = self.objects.first();
@@ -203,6 +243,7 @@ impl Remote {
             last_term: self.watermark.0.0,
             last_number: self.watermark.1,
             aborted_moved_below: aborted_moved_below.0,
+            checked_rounds: self.checked_rounds.clone(),
         })
     }
 
@@ -210,6 +251,7 @@ impl Remote {
         Ok(Self {
             objects: object::decode_list(wire.objects)?,
             watermark: (Term(wire.last_term), wire.last_number),
+            checked_rounds: wire.checked_rounds,
         })
     }
 }

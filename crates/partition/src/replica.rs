@@ -79,6 +79,7 @@ impl Machine for PartitionReplica {
         let written_in = match &command {
             Command::RecordObject(object) => Some(object.name.term),
             Command::ReplaceObject(replacement) => Some(replacement.object.name.term),
+            Command::NoteErasureChecked(checked) => Some(checked.term),
             _ => None,
         };
         if let Some(term) = written_in

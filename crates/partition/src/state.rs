@@ -12,7 +12,7 @@ use highwater_proto::internal::v1 as wire;
 use highwater_proto::loss::{Loss, LossCause, Losses};
 use highwater_proto::transaction::Marker;
 use highwater_proto::wire::Wire;
-use highwater_storage::{Frame, FrameKind, Offset, frame_bytes};
+use highwater_storage::{Frame, FrameKind, Offset, Term, frame_bytes};
 use prost::Message;
 
 use super::compaction::{CleaningNote, DeleteHorizon};
@@ -21,7 +21,7 @@ use super::marks::TimeMarks;
 use super::producer_limits::ProducerCount;
 use super::producers::{ProducerSummary, ProducerTable, StoredBatch};
 use super::queue::{self, Queues};
-use super::remote::{Object, Remote};
+use super::remote::{ErasureChecked, Object, Remote};
 use super::transactions::{Announcement, TransactionTable};
 
 /// Form of the events that this program writes and understands.
@@ -186,6 +186,9 @@ impl State {
                 self.transactions.move_aborted_below(end);
             }
         }
+        if let Some(checked) = events.erasure_checked {
+            Arc::make_mut(&mut self.remote).note_checked(checked);
+        }
         if let Some(event) = events.queue {
             let bytes = frame_bytes(u32::try_from(data.len()).unwrap_or(u32::MAX));
             Arc::make_mut(&mut self.queues).apply(event, bytes, self.log_start, self.next_offset);
@@ -343,6 +346,8 @@ pub(super) struct Events {
     pub(super) cleaning: Option<CleaningNote>,
     /// An object that is in the bucket.
     pub(super) recorded: Option<Recorded>,
+    /// The leader's part of an erasure is done.
+    pub(super) erasure_checked: Option<ErasureChecked>,
     /// A change of a queue.
     pub(super) queue: Option<queue::Event>,
 }
@@ -390,6 +395,13 @@ impl Events {
                 replaces_with_names_from: recorded.replaces_with_names_from,
             })
         }));
+        if let Some(checked) = self.erasure_checked {
+            events.push(Event::ErasureChecked(wire::ErasureChecked {
+                round: checked.round,
+                term: checked.term.0,
+                uploaded_end: checked.uploaded_end.0,
+            }));
+        }
         events.extend(self.queue.as_ref().and_then(queue::Event::encode));
         let wrap = |event| wire::PartitionEvent { event: Some(event) };
         let message = wire::PartitionEvents {
@@ -434,6 +446,13 @@ pub(super) fn decode_events(data: &[u8]) -> Result<Events, String> {
                     object: Object::decode(recorded.object.unwrap_or_default(), None)?,
                     moves_aborted: recorded.moves_aborted,
                     replaces_with_names_from: recorded.replaces_with_names_from,
+                });
+            }
+            Some(Event::ErasureChecked(checked)) => {
+                events.erasure_checked = Some(ErasureChecked {
+                    round: checked.round,
+                    term: Term(checked.term),
+                    uploaded_end: Offset(checked.uploaded_end),
                 });
             }
             Some(event @ (Event::QueueControlled(_) | Event::QueueStep(_))) => {

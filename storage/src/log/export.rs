@@ -33,6 +33,8 @@ pub struct ExportedFrames {
 pub struct Compaction {
     /// Frames below this index may have been changed.
     pub rewritten_below: RaftIndex,
+    /// Frames below this index may have been changed by compaction, and not only by an erasure.
+    pub compacted_below: RaftIndex,
     /// Records were removed by the state of this index at most.
     pub as_of: RaftIndex,
     /// The log was clean below this offset at least.
@@ -44,6 +46,7 @@ impl Compaction {
     pub(super) fn and(self, other: Self) -> Self {
         Self {
             rewritten_below: self.rewritten_below.max(other.rewritten_below),
+            compacted_below: self.compacted_below.max(other.compacted_below),
             as_of: self.as_of.max(other.as_of),
             clean_offset: self.clean_offset.min(other.clean_offset),
         }
@@ -54,6 +57,7 @@ impl From<Cleaned> for Compaction {
     fn from(cleaned: Cleaned) -> Self {
         Self {
             rewritten_below: cleaned.rewritten_below,
+            compacted_below: cleaned.compacted_below,
             as_of: cleaned.as_of,
             clean_offset: cleaned.clean_offset,
         }

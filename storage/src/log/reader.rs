@@ -117,7 +117,8 @@ impl LogReader {
         self.shared.view().cleaned
     }
 
-    /// Whether compaction has changed nothing of a log that is read from `log_start` on.
+    /// Whether compaction has changed nothing of a log that is read from `log_start` on. Erasures
+    /// do not count.
     pub fn is_as_proposed(&self, log_start: Offset) -> bool {
         self.shared.view().is_as_proposed(log_start)
     }
@@ -263,6 +264,6 @@ impl View {
     fn is_as_proposed(&self, log_start: Offset) -> bool {
         let first = self.segments.first().map(|first| first.spec().first_index);
         self.cleaned.clean_offset <= log_start
-            && first.is_none_or(|first| self.cleaned.rewritten_below <= first)
+            && first.is_none_or(|first| self.cleaned.compacted_below <= first)
     }
 }

@@ -277,6 +277,11 @@ fn mixed(own: Cleaned, theirs: Compaction, filled: MissingFrames) -> Cleaned {
             .max(theirs.rewritten_below.min(filled.to));
         mixed.as_of = own.as_of.max(theirs.as_of);
     }
+    if theirs.compacted_below > filled.from {
+        mixed.compacted_below = own
+            .compacted_below
+            .max(theirs.compacted_below.min(filled.to));
+    }
     if filled.from_offset < own.clean_offset {
         mixed.clean_offset = theirs
             .clean_offset

@@ -46,7 +46,7 @@ impl Log {
         applied_offset: Option<Offset>,
     ) -> Result<()> {
         let fixed = FixedPoints {
-            rewritten_below: self.cleaned.rewritten_below,
+            compacted_below: self.cleaned.compacted_below,
             applied_until: applied_offset.map(|offset| (applied.next(), offset)),
         };
         let known = self.hard_state.commit.max(applied);

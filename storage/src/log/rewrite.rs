@@ -4,6 +4,8 @@
 //! terms and offsets as the originals: each run of removed entries becomes one filler frame. Once
 //! they are synced, the log's owner swaps them in, in memory only.
 //!
+//! An erasure keeps every entry instead, and only changes the payloads of batches.
+//!
 //! The next checkpoint makes the swap durable, together with an applied state that no longer needs
 //! the removed entries. Like all segments, the originals are deleted when no kept checkpoint names
 //! them and no reader holds them. So a crash leaves either the originals or the copies, and the
@@ -46,6 +48,7 @@ pub struct Rewrite {
 pub struct Rewritten {
     rewrite: Rewrite,
     cleaned: Cleaned,
+    is_compaction: bool,
 }
 
 impl Log {
@@ -92,6 +95,7 @@ impl Log {
         let Rewritten {
             mut rewrite,
             cleaned,
+            ..
         } = rewritten;
         if !Arc::ptr_eq(&rewrite.output.shared, &self.shared) || rewrite.base != self.cleaned {
             return Err(Error::invalid("the log was replaced during the rewrite"));
@@ -146,11 +150,33 @@ impl Rewrite {
         max_bytes: u64,
         mut filter: impl FnMut(&mut Frame) -> std::result::Result<bool, E>,
     ) -> std::result::Result<u64, E> {
+        self.copy_frames(max_bytes, |frame| {
+            Ok(frame.kind == FrameKind::Batch && filter(frame)?)
+        })
+    }
+
+    /// The same for an erasure, which removes no entry. `edit` is given each frame.
+    ///
+    /// # Errors
+    /// Those of `edit` and of the disk. The rewrite must be dropped then.
+    pub fn copy_all<E: From<Error>>(
+        &mut self,
+        max_bytes: u64,
+        mut edit: impl FnMut(&mut Frame) -> std::result::Result<(), E>,
+    ) -> std::result::Result<u64, E> {
+        self.copy_frames(max_bytes, |frame| edit(frame).map(|()| true))
+    }
+
+    fn copy_frames<E: From<Error>>(
+        &mut self,
+        max_bytes: u64,
+        mut keeps: impl FnMut(&mut Frame) -> std::result::Result<bool, E>,
+    ) -> std::result::Result<u64, E> {
         let mut bytes = 0;
         for mut frame in self.read(max_bytes)? {
             bytes += (frame::HEADER_BYTES + frame.payload.len()) as u64;
             self.next_index = frame.index.next();
-            if frame.kind == FrameKind::Batch && filter(&mut frame)? {
+            if keeps(&mut frame)? {
                 self.end_filler()?;
                 self.output.push(&frame.into())?;
             } else {
@@ -175,11 +201,29 @@ impl Rewrite {
     /// # Errors
     /// [`Error::Invalid`] unless it is complete; those of the disk.
     pub fn finish(
-        mut self,
+        self,
         as_of: RaftIndex,
         clean_offset: Offset,
         first_tombstone: Option<Offset>,
     ) -> Result<Rewritten> {
+        let mut rewritten = self.finish_erasure()?;
+        let base = rewritten.rewrite.base;
+        rewritten.is_compaction = true;
+        rewritten.cleaned = Cleaned {
+            compacted_below: base.compacted_below.max(rewritten.end()),
+            as_of: base.as_of.max(as_of),
+            clean_offset,
+            first_tombstone,
+            ..rewritten.cleaned
+        };
+        Ok(rewritten)
+    }
+
+    /// Syncs the copies that [`Rewrite::copy_all`] has made. Blocks.
+    ///
+    /// # Errors
+    /// As [`Rewrite::finish`].
+    pub fn finish_erasure(mut self) -> Result<Rewritten> {
         self.end_filler()?;
         self.output.finish()?;
         let Output { directory, end, .. } = &self.output;
@@ -192,13 +236,13 @@ impl Rewrite {
         let cleaned = Cleaned {
             version: directory.random(),
             rewritten_below: self.base.rewritten_below.max(self.indexes.end),
-            as_of: self.base.as_of.max(as_of),
-            clean_offset,
-            first_tombstone,
+            as_of: self.base.as_of.max(self.indexes.end.previous()),
+            ..self.base
         };
         Ok(Rewritten {
             rewrite: self,
             cleaned,
+            is_compaction: false,
         })
     }
 
@@ -245,6 +289,11 @@ impl Rewritten {
     /// The compaction state that the log has once this is installed.
     pub fn cleaned(&self) -> Cleaned {
         self.cleaned
+    }
+
+    /// Whether compaction has made it, and not an erasure.
+    pub fn is_compaction(&self) -> bool {
+        self.is_compaction
     }
 
     /// The index after its last entry.

@@ -19,6 +19,7 @@ mod leftovers;
 mod removals;
 
 use std::path::Path;
+use std::sync::Arc;
 
 pub(crate) use epochs::{Claim, Epoch, Epochs};
 pub(crate) use leftovers::{Leftovers, PIECE_PAUSE};
@@ -41,6 +42,8 @@ pub struct Purge {
     epoch: Option<Epoch>,
     max_copy_bytes: u64,
     kept_segments: usize,
+    /// See [`Directory::full_purges`].
+    _full: Option<Arc<()>>,
 }
 
 /// How far a purge has come.
@@ -61,12 +64,14 @@ pub enum PurgeStatus {
 impl Purge {
     pub(crate) fn begin(directory: &Directory, progress: &Progress, max_copy_bytes: u64) -> Self {
         directory.has_removals.store(false, Ordering::Release);
+        let full = (max_copy_bytes == u64::MAX).then(|| Arc::clone(&directory.full_purges));
         let kept_segments = FrontCuts::claim_trimmed(directory, max_copy_bytes);
         Self {
             awaited_checkpoint: progress.next_to_begin(),
             epoch: None,
             max_copy_bytes,
             kept_segments,
+            _full: full,
         }
     }
 
@@ -89,7 +94,11 @@ impl Purge {
         should_stop: &dyn Fn() -> bool,
     ) {
         if let Some(epoch) = self.epoch {
-            self.kept_segments += FrontCuts::release_large(directory, epoch, self.max_copy_bytes);
+            // A purge without a limit relies on the same claims.
+            if Arc::strong_count(&directory.full_purges) == 1 {
+                let released = FrontCuts::release_large(directory, epoch, self.max_copy_bytes);
+                self.kept_segments += released;
+            }
             cuts.advance(directory, progress, epoch, should_stop);
         }
     }

@@ -84,6 +84,7 @@ impl Restored {
             has_leaving: AtomicBool::new(false),
             // The last run may have ended before its purge.
             has_removals: AtomicBool::new(!scan.files.is_empty()),
+            full_purges: Arc::default(),
             wants_checkpoint: AtomicBool::new(false),
             registry: Mutex::new(Registry {
                 deleted: tombstones(&deleted),
@@ -103,8 +104,7 @@ impl Restored {
             quarantined_files: vec![],
             damage: damaged_group.map(|group| format!("group {group} of the journal is corrupt")),
         };
-        let lost_something = damaged_group.is_some() || fell_back;
-        recovered.settle(&deleted, lost_something)
+        recovered.settle(&deleted, damaged_group.is_some() || fell_back)
     }
 }
 

@@ -69,7 +69,7 @@ pub(super) fn keep(directory: &Directory, path: &Path, log: &Log) -> fs::Result<
 }
 
 /// The paths of the files in the quarantine.
-pub(super) fn list(fs: &dyn Fs) -> fs::Result<Vec<String>> {
+pub(crate) fn list(fs: &dyn Fs) -> fs::Result<Vec<String>> {
     let entries = match fs.list(Path::new(DIRECTORY)) {
         Err(error) if error.is_not_found() => vec![],
         entries => entries?,

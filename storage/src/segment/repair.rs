@@ -15,7 +15,7 @@ use crate::{Offset, RaftIndex, Term};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct FixedPoints {
     /// Where the compacted part of the log ends.
-    pub(crate) rewritten_below: RaftIndex,
+    pub(crate) compacted_below: RaftIndex,
     /// The index and the offset at which the applied state goes on.
     pub(crate) applied_until: Option<(RaftIndex, Offset)>,
 }
@@ -53,7 +53,7 @@ impl Segment {
         term: impl Fn(RaftIndex) -> Term,
     ) -> Result<()> {
         let length = lost.range.end - lost.range.start;
-        let count = lost.hole.to.0 - first_stand_in(&lost.hole, fixed.rewritten_below, length).0;
+        let count = lost.hole.to.0 - first_stand_in(&lost.hole, fixed.compacted_below, length).0;
         let filling = length.checked_sub(count * HEADER_BYTES as u64);
         let filling = filling.filter(|filling| *filling <= count * u64::from(MAX_PAYLOAD_BYTES));
         if filling.is_none() {
@@ -87,7 +87,7 @@ pub(crate) fn lost_frames(
 ) -> Vec<EncodedFrame> {
     let mut offset = hole.from_offset;
     let mut frames = Vec::new();
-    let mut index = first_stand_in(hole, fixed.rewritten_below, bytes);
+    let mut index = first_stand_in(hole, fixed.compacted_below, bytes);
     let headers = (hole.to.0 - index.0).saturating_mul(HEADER_BYTES as u64);
     let mut filling =
         usize::try_from(bytes.saturating_sub(headers)).expect("part of a mapped file");
@@ -101,7 +101,7 @@ pub(crate) fn lost_frames(
         let frame = NewFrame {
             index,
             term: term(index),
-            kind: if index < fixed.rewritten_below {
+            kind: if index < fixed.compacted_below {
                 FrameKind::Filler
             } else {
                 FrameKind::Lost
@@ -120,12 +120,12 @@ pub(crate) fn lost_frames(
 
 /// The index of the first frame that stands for those of `hole`. The compacted part of a log has
 /// no room for a frame per index, so it gets only as many fillers as its offsets and `bytes` need.
-fn first_stand_in(hole: &Hole, rewritten_below: RaftIndex, bytes: u64) -> RaftIndex {
+fn first_stand_in(hole: &Hole, compacted_below: RaftIndex, bytes: u64) -> RaftIndex {
     let fillers = (hole.to_offset.0 - hole.from_offset.0)
         .div_ceil(u32::MAX.into())
         .max(bytes.div_ceil(MAX_PAYLOAD_BYTES.into()))
         .max(1);
-    let first = hole.to.min(rewritten_below).0.saturating_sub(fillers);
+    let first = hole.to.min(compacted_below).0.saturating_sub(fillers);
     hole.from.max(RaftIndex(first))
 }
 

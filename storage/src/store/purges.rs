@@ -4,6 +4,7 @@ use super::Store;
 use crate::error::Result;
 use crate::mutex::lock;
 use crate::purge::{Purge, PurgeStatus};
+use crate::recovery::quarantine;
 use crate::sync::Ordering;
 
 impl Store {
@@ -17,9 +18,24 @@ impl Store {
     /// Several purges may be in progress. Does no I/O.
     ///
     /// If a segment holds both trimmed and live batches, the purge copies the live ones. It leaves
-    /// the segment as it is if those are more than about `max_copy_bytes`.
+    /// the segment as it is if those are more than about `max_copy_bytes`. With `u64::MAX`, it
+    /// leaves none, whatever the limits of other purges are.
     pub fn begin_purge(&self, max_copy_bytes: u64) -> Purge {
         Purge::begin(&self.directory, &self.progress, max_copy_bytes)
+    }
+
+    /// Drops a purge that is not complete, and makes [`Store::needs_purge`] ask for another.
+    pub fn abandon_purge(&self, purge: Purge) {
+        drop(purge);
+        self.directory.note_removal();
+    }
+
+    /// The paths of the segment files that a start has moved aside. No purge touches them. Blocks.
+    ///
+    /// # Errors
+    /// If their directory cannot be read.
+    pub fn quarantined_files(&self) -> Result<Vec<String>> {
+        Ok(quarantine::list(&*self.directory.fs)?)
     }
 
     /// Lets a purge count the checkpoints that are taken anyway, so that it needs fewer of its own.

@@ -14,6 +14,7 @@ use super::chance::Chance;
 use super::clones::Clones;
 use super::compaction::Compaction;
 use super::counts::Counts;
+use super::erasure::Erasing;
 use super::ledger::Ledger;
 use super::link::Actors;
 use super::managed::Management;
@@ -42,7 +43,8 @@ impl World {
                 plan.transactional.clear();
                 (plan.compacts, plan.has_members) = (false, false);
             }
-            if options.tiers {
+            plan.erases = options.erases;
+            if options.tiers || options.erases {
                 (plan.tiers, plan.compacts) = (true, false);
             }
             if options.backs_up {
@@ -117,6 +119,7 @@ impl World {
             caching: Caching::new(Chance::new(!seed)),
             clones: Clones::new(Chance::new(!seed)),
             tiering: Tiering::new(Chance::new(!seed)),
+            erasing: Erasing::new(Chance::new(!seed)),
             backups: Backups::default(),
             backlog: Backlog::default(),
             schedule: Schedule::new(),
@@ -150,6 +153,7 @@ impl World {
         self.begin_schemas();
         self.begin_queues();
         self.begin_tiering();
+        self.begin_erasure();
         if options.backs_up {
             self.begin_backups(options.recovered, options.loses_objects);
         }

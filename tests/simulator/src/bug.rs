@@ -154,4 +154,6 @@ bugs! {
     RecoveryReusesOffsets,
     /// A restored partition continues where its point ends.
     RestoreReusesOffsets,
+    /// An erasure is complete as soon as every broker has rewritten its segments.
+    ErasureNotConfirmed,
 }

@@ -285,11 +285,11 @@ impl World {
         }
     }
 
-    fn hosted_on(&self, id: NodeId, group: GroupId) -> Option<&Hosted> {
+    pub(super) fn hosted_on(&self, id: NodeId, group: GroupId) -> Option<&Hosted> {
         self.nodes[id.0].process.as_ref()?.hosted().get(&group)
     }
 
-    fn ask_to_rewrite<T>(
+    pub(super) fn ask_to_rewrite<T>(
         &mut self,
         id: NodeId,
         hosted: &Hosted,

@@ -110,7 +110,7 @@ fn is_whole(found: &RecoveredLog) -> bool {
     found.damage.is_none()
 }
 
-fn open(image: SimFs, config: &Config) -> Option<Opened> {
+pub(super) fn open(image: SimFs, config: &Config) -> Option<Opened> {
     let mut draws = 0;
     let random = Box::new(move || {
         draws += 1;

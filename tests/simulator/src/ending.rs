@@ -68,6 +68,7 @@ impl World {
                 self.check_points()?;
                 self.check_cached()?;
                 self.check_disks()?;
+                self.check_erased()?;
                 self.drain()
             }
             Some(missing) => {
@@ -118,6 +119,7 @@ impl World {
         let missing = groups.find_map(|group| self.missing_in(group));
         let missing = missing.or_else(|| self.find_damage());
         let missing = missing.or_else(|| self.actors.missing());
+        let missing = missing.or_else(|| self.missing_in_erasure());
         let missing = missing.or_else(|| self.missing_in_cache());
         missing.or_else(|| self.committer.as_ref()?.missing())
     }
@@ -186,7 +188,7 @@ impl World {
             let Some(hosted) = hosted.cloned() else {
                 continue;
             };
-            if hosted.reader.cleaned().is_rewritten() {
+            if hosted.reader.cleaned().compacted_below.0 > 0 {
                 if self.check_compacted(placed.group, &hosted)? {
                     continue;
                 }

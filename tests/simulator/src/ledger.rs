@@ -5,7 +5,8 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use highwater_consensus::GroupId;
-use highwater_proto::batch::BatchHeader;
+use highwater_partition::erasure::Selection;
+use highwater_proto::batch::{self, BatchHeader, Compression, Compressor};
 use highwater_proto::{ProducerId, Sequence};
 use highwater_storage::{Frame, FrameKind, LogReader, Offset};
 
@@ -26,6 +27,8 @@ pub(super) struct Ledger {
     sent: BTreeMap<BatchNumber, Sent>,
     groups: BTreeMap<GroupId, Places>,
     acked: u64,
+    /// The records that may be missing from their batches.
+    pub(super) erased: BTreeMap<GroupId, Selection>,
 }
 
 #[derive(Debug)]
@@ -188,6 +191,9 @@ impl Ledger {
         if header.base_offset.0 != offset || header.offset_count != frame.offset_count {
             return phantom("a batch that says that it stands elsewhere");
         }
+        if !header.is_dense() && self.erased.contains_key(&group) {
+            return self.found_erased(group, frame);
+        }
         let number = BatchNumber(header.base_timestamp_ms.unsigned_abs());
         let is_own = |of| self.lineage(group).any(|(related, _)| related == of);
         match self.sent.get(&number) {
@@ -200,6 +206,35 @@ impl Ledger {
         }
         self.place(group, offset, number, seen)?;
         Ok(Some(number))
+    }
+
+    /// A batch that lacks records must lack exactly those of the erasure. It is unknown only if it
+    /// was trimmed before the erasure began.
+    fn found_erased(&self, group: GroupId, frame: &Frame) -> Checked<Option<BatchNumber>> {
+        let offset = frame.base_offset.0;
+        let Some(placed) = self
+            .groups
+            .get(&group)
+            .and_then(|it| it.placed.get(&offset))
+        else {
+            return Ok(None);
+        };
+        let mut payload = self.batch(placed.batch).to_vec();
+        batch::set_position(&mut payload, highwater_proto::Offset(offset), 0).expect("it was sent");
+        let mut expected = Frame {
+            payload: payload.into(),
+            ..frame.clone()
+        };
+        let compressor = &mut Compressor::new(Compression::None);
+        let erased = self.erased[&group].erase(&mut expected, compressor);
+        if erased.is_err() || expected.payload[SENT_FROM..] != frame.payload[SENT_FROM..] {
+            let detail = format!(
+                "group {} lacks other records at {offset} than erased",
+                group.0
+            );
+            return broken(Check::NoAckedLoss, detail);
+        }
+        Ok(Some(placed.batch))
     }
 
     /// The groups that `group` was recovered from, and then itself.
@@ -228,7 +263,7 @@ impl Ledger {
 
     /// Frames were read from `log`. Those that compaction has rewritten are checked elsewhere.
     pub(super) fn read(&mut self, group: GroupId, frames: &[Frame], log: &LogReader) -> Checked {
-        let intact_from = log.cleaned().rewritten_below;
+        let intact_from = log.cleaned().compacted_below;
         for frame in frames.iter().filter(|frame| frame.index >= intact_from) {
             self.found(group, frame, Seen::Read)?;
         }

@@ -55,6 +55,7 @@ mod disk;
 mod durable;
 mod ending;
 mod ends;
+mod erasure;
 mod filling;
 mod groups;
 mod harm;

@@ -7,7 +7,8 @@ use highwater_simulator::{self as sim, Bug, Counter, Counts, Options, Time};
 const USAGE: &str = "\
 usage: sim --seed N | --seeds A..B [--plain] [--cached] [--cloned] [--managed] [--administered]
            [--recovered] [--schemas] [--ends] [--tiered] [--backed-up] [--lossy-bucket]
-           [--queued] [--bug NAME] [--quiescent] [--verbose] [--shrink] [--perils N,N...|none]
+           [--erased] [--queued] [--bug NAME] [--quiescent] [--verbose] [--shrink]
+           [--perils N,N...|none]
        sim --large | --costs";
 
 /// What the command line asks for.
@@ -117,6 +118,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Wanted> {
             "--tiered" => options.tiers = true,
             "--backed-up" => options.backs_up = true,
             "--lossy-bucket" => (options.backs_up, options.loses_objects) = (true, true),
+            "--erased" => options.erases = true,
             "--queued" => options.queued = true,
             "--bug" => {
                 let name = words.next()?;

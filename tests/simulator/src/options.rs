@@ -34,6 +34,8 @@ pub struct Options {
     pub backs_up: bool,
     /// Whether the bucket of that backup loses and damages objects. Not with recoveries.
     pub loses_objects: bool,
+    /// Adds a bucket, and erases some keys from the partitions.
+    pub erases: bool,
     /// Adds queues with their workers, in place of groups' members and all partitions but one.
     pub queued: bool,
     /// Lets idle groups quiesce, and adds a failure detector that is wrong at times.
@@ -90,6 +92,7 @@ impl Options {
                 | Bug::LateControlObeyed
                 | Bug::LetterWithoutSequence,
             ) => options.queued = true,
+            Some(Bug::ErasureNotConfirmed) => options.erases = true,
             Some(Bug::DownBrokerTrusted) => options.quiesces = true,
             _ => {}
         }
@@ -112,6 +115,7 @@ impl fmt::Display for Options {
             (self.tiers, " --tiered"),
             (self.backs_up, " --backed-up"),
             (self.loses_objects, " --lossy-bucket"),
+            (self.erases, " --erased"),
             (self.queued, " --queued"),
             (self.quiesces, " --quiescent"),
         ];

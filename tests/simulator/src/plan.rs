@@ -160,6 +160,8 @@ pub(super) struct Plan {
     pub(super) compacts: bool,
     /// Whether the partitions move their records to a bucket.
     pub(super) tiers: bool,
+    /// Whether records have keys, some of which are erased.
+    pub(super) erases: bool,
     /// For how long the topics keep records, by the clocks; in some runs, in which those go faster.
     pub(super) retention_ms: Option<u64>,
     /// Whether checkpoints write only what differs from an earlier one.
@@ -202,6 +204,7 @@ impl Plan {
             trims: chance.percent(40),
             compacts: false,
             tiers: false,
+            erases: false,
             retention_ms: None,
             is_differential: false,
             is_managed: false,

@@ -102,7 +102,7 @@ impl Producer {
             let filler = u8::try_from(chance.next() % 256).unwrap_or(0);
             let (key, value) = ([filler % 50], vec![filler; bytes]);
             let is_tombstone = plan.compacts && filler >= 200;
-            let has_key = plan.compacts || (plan.has_queues() && filler < 200);
+            let has_key = plan.compacts || plan.erases || (plan.has_queues() && filler < 200);
             let clock = (plan.has_queues() && !builder.is_empty()).then(|| TrueClock::of(plan));
             let due = clock.filter(|_| filler.is_multiple_of(8)).map(|clock| {
                 let due_ms = clock.at(now.plus(u64::from(filler) * 8 * MS));

@@ -113,6 +113,8 @@ pub enum Check {
     DeadLetterOnce,
     /// No record is delivered before its delay or its back-off is over.
     NotBeforeDue,
+    /// After a complete erasure, no log and no recorded chunk has its records, even after a crash.
+    ErasedStaysGone,
     /// When the faults are over every group takes writes and every replica catches up.
     Liveness,
 }
@@ -169,6 +171,7 @@ impl fmt::Display for Check {
             Self::KeysKeepOrder => "no key is overtaken",
             Self::DeadLetterOnce => "a dead record has one dead letter",
             Self::NotBeforeDue => "no record is delivered before it is due",
+            Self::ErasedStaysGone => "erased records stay gone",
             Self::SleepersAreWatched => "a quiescent follower learns of the death of its leader",
             Self::Liveness => "writes resume and replicas converge",
         })

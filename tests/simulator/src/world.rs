@@ -17,6 +17,7 @@ use super::clones::{Clones, Origin};
 use super::committer::Committer;
 use super::compaction::{Cleaning, Compaction};
 use super::counts::Counts;
+use super::erasure::Erasing;
 use super::ledger::Ledger;
 use super::link::Actors;
 use super::log_copy::Pulling;
@@ -61,6 +62,8 @@ pub(super) enum Event {
     Ask(NodeId, Box<highwater_controller::Command>),
     LookForDirt,
     Tier(NodeId, tiering::Step),
+    /// A broker takes a step of the erasure.
+    Erase(NodeId),
     Restart(NodeId),
     /// A broker goes down until then, in a managed run.
     SwitchOff(NodeId, Time),
@@ -131,6 +134,7 @@ pub(super) struct World {
     pub(super) caching: Caching,
     pub(super) clones: Clones,
     pub(super) tiering: Tiering,
+    pub(super) erasing: Erasing,
     pub(super) backups: Backups,
     pub(super) backlog: Backlog,
     pub(super) management: Management,
@@ -275,6 +279,7 @@ impl World {
                 self.step_tiering(node, step);
                 Ok(())
             }
+            Event::Erase(node) => self.step_erasure(node),
             Event::Trim => {
                 self.trim();
                 Ok(())

@@ -2,6 +2,7 @@
 
 mod aborts;
 mod conformance;
+mod erasure;
 mod failures;
 mod inspect;
 mod kills;

@@ -162,7 +162,7 @@ fn capture(index: u32) -> Capture {
             objects: vec![page(index, EXPIRED, 2).0.encode()],
             last_term: 1,
             last_number: EXPIRED + NAMED,
-            aborted_moved_below: 0,
+            ..Default::default()
         }),
         ..Default::default()
     };

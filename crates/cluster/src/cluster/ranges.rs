@@ -90,6 +90,7 @@ async fn export(
             answer.frames = exported.frames;
             answer.trimmed_below = exported.trimmed_below.map(|index| index.0);
             answer.rewritten_below = exported.compaction.rewritten_below.0;
+            answer.compacted_below = Some(exported.compaction.compacted_below.0);
             answer.as_of = exported.compaction.as_of.0;
             answer.clean_offset = exported.compaction.clean_offset.0;
         }
@@ -100,11 +101,13 @@ async fn export(
 
 /// The frames of an answer, if it has any.
 pub fn exported(answer: wire::FetchRangeResponse) -> Option<ExportedFrames> {
+    let compacted_below = answer.compacted_below.unwrap_or(u64::MAX);
     (!answer.frames.is_empty()).then_some(ExportedFrames {
         frames: answer.frames,
         trimmed_below: answer.trimmed_below.map(RaftIndex),
         compaction: Compaction {
             rewritten_below: RaftIndex(answer.rewritten_below),
+            compacted_below: RaftIndex(answer.rewritten_below.min(compacted_below)),
             as_of: RaftIndex(answer.as_of),
             clean_offset: Offset(answer.clean_offset),
         },

@@ -5,6 +5,7 @@ mod app;
 mod cluster;
 pub mod dead_letters;
 mod declared;
+mod erase;
 mod group;
 mod mirror;
 pub(crate) mod profile;
@@ -58,6 +59,8 @@ Examples:
   highwater export orders --to kafka://kafka-1:9092 --follow
   highwater export orders --to kafka://kafka-1:9092 --finish")]
     Export(mirror::ExportOptions),
+    /// Erase all records with certain keys from disks, object storage and backups
+    Erase(erase::Options),
     /// List, describe, alter, seek and delete consumer groups and share groups
     #[command(subcommand)]
     Group(group::Command),
@@ -107,6 +110,7 @@ impl Command {
             Self::Apply(options) => Box::pin(apply::run(options, context)),
             Self::Import(options) => Box::pin(mirror::import(options, context)),
             Self::Export(options) => Box::pin(mirror::export(options, context)),
+            Self::Erase(options) => Box::pin(erase::run(options, context)),
             Self::Group(command) => Box::pin(group::run(command, context)),
             Self::Transaction(command) => Box::pin(transaction::run(command, context)),
             Self::Schema(command) => Box::pin(schema::run(command, context)),
@@ -127,7 +131,11 @@ impl Command {
         use schema::Command::{Export, Import};
         let is_long = matches!(
             self,
-            Self::Import(_) | Self::Export(_) | Self::Top(_) | Self::Schema(Import(_) | Export(_))
+            Self::Import(_)
+                | Self::Export(_)
+                | Self::Erase(_)
+                | Self::Top(_)
+                | Self::Schema(Import(_) | Export(_))
         );
         self.needs_brokers() && !is_long
     }

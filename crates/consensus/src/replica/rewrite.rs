@@ -1,4 +1,4 @@
-//! The steps of compaction that need the log's owner. The work between them is done elsewhere.
+//! The steps of a rewrite that need the log's owner. The work between them is done elsewhere.
 //!
 //! Rewritten entries cannot be applied again, so compaction rewrites only entries that the captured
 //! state includes. Every later checkpoint has that state or a newer one.
@@ -19,6 +19,8 @@ pub enum RewriteStep {
     Prepare(Answer<Rewritable>),
     /// See [`Log::begin_rewrite`].
     Begin(Range<RaftIndex>, Answer<Result<Rewrite, Error>>),
+    /// The same for an erasure, which needs no state and may rewrite a log that has evicted records.
+    BeginErasure(Range<RaftIndex>, Answer<Result<Rewrite, Error>>),
     /// See [`Log::install_rewritten`].
     Install(Box<Rewritten>, Answer<Result<(), Error>>),
 }
@@ -44,25 +46,42 @@ impl<M: Machine> GroupReplica<M> {
                 drop(answer.send(Rewritable {
                     as_of: self.captured.index(),
                     snapshot: self.captured.encoded().snapshot,
-                    below: self.rewritable_below(),
+                    below: self.compactable_below(),
                 }));
             }
             RewriteStep::Begin(indexes, answer) => {
-                let log = self.log_to_rewrite(indexes.end);
+                let log = self.log_to_rewrite(indexes.end, self.compactable_below());
+                drop(answer.send(log.and_then(|log| Ok(log.begin_rewrite(indexes)?))));
+            }
+            RewriteStep::BeginErasure(indexes, answer) => {
+                self.capture_state(turn)?;
+                let log = self.log_to_rewrite(indexes.end, self.rewritable_below());
                 drop(answer.send(log.and_then(|log| Ok(log.begin_rewrite(indexes)?))));
             }
             RewriteStep::Install(rewritten, answer) => {
-                let log = self.log_to_rewrite(rewritten.end());
+                let limit = if rewritten.is_compaction() {
+                    self.compactable_below()
+                } else {
+                    self.rewritable_below()
+                };
+                let log = self.log_to_rewrite(rewritten.end(), limit);
                 drop(answer.send(log.and_then(|log| Ok(log.install_rewritten(*rewritten)?))));
             }
         }
         Ok(())
     }
 
+    /// Compaction must see all records of the log.
+    fn compactable_below(&self) -> RaftIndex {
+        if self.machine.evicted_below() > self.machine.log_start() {
+            return RaftIndex(0);
+        }
+        self.rewritable_below()
+    }
+
     fn rewritable_below(&self) -> RaftIndex {
-        let is_whole = self.machine.evicted_below() <= self.machine.log_start();
         match &self.consensus {
-            Consensus::Running(group) if is_whole && self.log_copy_progress().is_none() => {
+            Consensus::Running(group) if self.log_copy_progress().is_none() => {
                 let captured = self.captured.index().next();
                 group
                     .needed_by_followers()
@@ -72,10 +91,9 @@ impl<M: Machine> GroupReplica<M> {
         }
     }
 
-    fn log_to_rewrite(&mut self, end: RaftIndex) -> Result<&mut Log, Error> {
-        let is_allowed = end <= self.rewritable_below();
+    fn log_to_rewrite(&mut self, end: RaftIndex, limit: RaftIndex) -> Result<&mut Log, Error> {
         self.log_mut()
-            .filter(|_| is_allowed)
+            .filter(|_| end <= limit)
             .ok_or(Error::EntriesNeeded)
     }
 }

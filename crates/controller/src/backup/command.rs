@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use highwater_access::Actor;
@@ -10,6 +11,7 @@ use highwater_topic::config_keys::Overrides;
 use uuid::Uuid;
 
 use super::{Damage, KeptPoint};
+use crate::erasure::{ErasedTopic, Erasure};
 
 /// A request about points, holds or restores.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +64,8 @@ pub struct RestoreCluster {
     pub max_replicas: Option<u32>,
     /// Whether it is a drill.
     pub is_trial: bool,
+    /// The erasures that the bucket lists as pending. The point may be older than they are.
+    pub erasures: Arc<Vec<Erasure>>,
     /// The requester.
     pub by: Actor,
     /// As [`CreateTopic::avoid`](crate::CreateTopic::avoid).
@@ -77,6 +81,8 @@ pub struct RestoreTopic {
     pub point: u64,
     /// The topic in the point.
     pub source: TopicId,
+    /// That topic as an erasure would include it which [has missed](Erasure::has_missed) it.
+    pub erasable: Option<Box<ErasedTopic>>,
     /// The identity of the new topic, random.
     pub topic_id: TopicId,
     /// Its name.

@@ -60,6 +60,7 @@ records! {
         image,
         max_replicas,
         is_trial,
+        erasures,
         by else "Actor is missing",
         validate_only;
         without avoid
@@ -76,6 +77,7 @@ records! {
         holds_retention,
         later,
         started_ms,
+        erasable,
         validate_only;
         without avoid
     }

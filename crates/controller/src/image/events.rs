@@ -97,6 +97,7 @@ impl ClusterImage {
             Event::BucketBound { identity } => self.bucket = Some(*identity),
             Event::Backup(event) => self.apply_to_backup(event)?,
             Event::GroupConfigsSet { group, overrides } => self.group_configs.set(group, overrides),
+            Event::Erasure(event) => Arc::make_mut(&mut self.erasures).apply(event)?,
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use highwater_storage::RaftIndex;
 use uuid::Uuid;
 
 use super::{
-    ControllerMachine, Decided, check_replication_factor, new_partitions, propose, staying,
+    ControllerMachine, Decided, check_replication_factor, erasure, new_partitions, propose, staying,
 };
 use crate::backup::{
     BackupCommand, BackupEvent, KeptPoint, RestoreCluster, RestoreTopic, Succession, TopicRestore,
@@ -56,7 +56,10 @@ impl ControllerMachine {
             return refuse(format!("{id} was overtaken by a later one"));
         }
         point.is_extra &= self.view().has_feature(Feature::SafeDefaults);
-        let (point, dropped) = backup.keeping(point, window);
+        let (point, mut dropped) = backup.keeping(point, window);
+        dropped.extend(erasure::dropped_for(self.view(), &point));
+        dropped.sort_unstable();
+        dropped.dedup();
         Ok(BackupEvent::PointKept { point, dropped })
     }
 
@@ -83,12 +86,13 @@ impl ControllerMachine {
 
     fn restore_topic(&self, command: RestoreTopic, disks: &Disks) -> Decided {
         let backup = self.view().backup();
-        if backup.point(command.point).is_none() {
+        let Some(point) = backup.point(command.point) else {
             return refuse(format!("restore point {} is no longer kept", command.point));
-        }
+        };
         if backup.pruned_topics.contains_key(&command.source) {
             return refuse("highwater remote prune has given up the records of that topic");
         }
+        let joining = erasure::join(self.view(), &command, point.time_ms);
         let restore = TopicRestore {
             topic: command.topic_id,
             source: command.source,
@@ -112,7 +116,9 @@ impl ControllerMachine {
         };
         let restored = BackupEvent::TopicRestored(restore);
         self.view().check_feature_level(restored.feature_level())?;
-        self.create_topic(create, disks, Some(Event::Backup(restored)))
+        let mut following = vec![Event::Backup(restored)];
+        following.extend(joining);
+        self.create_topic(create, disks, following)
     }
 
     /// All is one entry, so no crash leaves a part of it.
@@ -133,6 +139,12 @@ impl ControllerMachine {
         let succession = succession(&old, own_id, command)?;
         let mut events = vec![Event::Backup(BackupEvent::ClusterRestored(succession))];
         events.extend(self.settings_of(&old, command));
+        let erasures = erasure::take_over(self.view(), &old, &command.erasures);
+        if !erasures.is_empty() {
+            self.view()
+                .check_feature_level(Feature::SafeDefaults.level())?;
+        }
+        events.extend(erasures);
         let mut image = self.view().clone();
         let apply = |image: &mut ClusterImage, events: &[Event]| {
             image.apply(RaftIndex(0), events).or_else(refuse)

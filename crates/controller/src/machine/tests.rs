@@ -1,4 +1,5 @@
 mod backup;
+mod erasure;
 mod features;
 mod group_configs;
 mod moves;

@@ -24,7 +24,7 @@ impl ControllerMachine {
         &self,
         command: CreateTopic,
         disks: &Disks,
-        then: Option<Event>,
+        then: Vec<Event>,
     ) -> Decided {
         let view = self.view();
         name::check(&command.name)?;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use highwater_consensus::{self as raft, Answer, ReplicaId, RewriteStep, ShardOperation};
+use highwater_consensus::{self as raft, Answer, RewriteStep};
 use highwater_machines::HostedPartition;
 use highwater_partition::compaction::{Activity, Error, Pass, PassLimits, Step, Survey};
 use highwater_proto::task::spawn_blocking;
@@ -97,16 +97,7 @@ async fn ask<T>(
     partition: &HostedPartition,
     step: impl FnOnce(Answer<T>) -> RewriteStep,
 ) -> Result<T, Error> {
-    let replica = ReplicaId(partition.reader.id().0);
-    let operation = |answer| ShardOperation::Rewrite {
-        replica,
-        step: step(answer),
-    };
-    partition
-        .shards
-        .ask(partition.group, operation)
-        .await
-        .map_err(refused)
+    partition.rewrite(step).await.map_err(refused)
 }
 
 fn refused(error: raft::Error) -> Error {

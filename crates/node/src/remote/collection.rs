@@ -14,6 +14,7 @@ use tracing::{info, warn};
 
 use super::Jobs;
 use super::director::LOOKS_AFTER_FAILURE;
+use super::erased_backups::{ScanPositions, ready_rounds};
 
 /// A pass that has failed also waits so many times as long as it took: it may take many requests.
 const REST_FACTOR: u32 = 100;
@@ -39,16 +40,15 @@ impl Jobs {
             () = self.until_pruned_without_point() => {}
         }
         let mut images = parts.cluster.watch();
+        let mut positions = ScanPositions::new();
         loop {
             let began = Instant::now();
             let image = parts.controller.read_barrier().await.ok();
-            let prunings = image
-                .clone()
-                .unwrap_or_else(|| parts.cluster.image())
-                .backup()
-                .prunings;
+            let known = image.clone().unwrap_or_else(|| parts.cluster.image());
+            let prunings = known.backup().prunings;
+            let erasures = ready_rounds(&known);
             let next = match image.filter(|image| self.may_write(image)) {
-                Some(image) => self.conclude_pass(self.pass(image, grace).await).await,
+                Some(image) => self.collect_once(image, grace, &mut positions).await,
                 None => Next::Soon,
             };
             let took = began.elapsed();
@@ -59,14 +59,32 @@ impl Jobs {
                 Next::Soon => interval.min(soon),
                 Next::AfterInterval => interval,
             };
-            drop(
-                timeout(
-                    pause,
-                    images.wait_for(|now| now.backup().prunings != prunings),
-                )
-                .await,
+            let has_news = |now: &Arc<ClusterImage>| {
+                now.backup().prunings != prunings || !ready_rounds(now).is_subset(&erasures)
+            };
+            drop(timeout(pause, images.wait_for(has_news)).await);
+        }
+    }
+
+    async fn collect_once(
+        &self,
+        image: Arc<ClusterImage>,
+        grace: Duration,
+        positions: &mut ScanPositions,
+    ) -> Next {
+        self.note_for_erasures("garbage collection is deleting the old objects");
+        let outcome = self.pass(Arc::clone(&image), grace).await;
+        let is_whole = matches!(&outcome, Ok(Outcome::Done(done)) if !done.has_more);
+        if !matches!(outcome, Ok(Outcome::Done(_))) {
+            self.note_for_erasures(
+                "garbage collection cannot finish: see highwater cluster health",
             );
         }
+        let next = self.conclude_pass(outcome).await;
+        if is_whole && !self.complete_erasures(&image, positions).await {
+            return Next::Soon;
+        }
+        next
     }
 
     /// A full bucket takes no point. One that has failed has at least told the controller of this

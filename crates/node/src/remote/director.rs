@@ -91,6 +91,7 @@ impl Jobs {
                 () = async { drop(roles.wait_for(|now| *now != role).await) } => {}
                 () = self.take_points(has_point) => {}
                 () = self.collect(may_collect) => {}
+                () = self.announce_erasures() => {}
             }
             *lock(&self.notes) = None;
         }

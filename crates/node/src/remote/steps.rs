@@ -358,8 +358,10 @@ impl Jobs {
         captures: Vec<Capture>,
     ) -> Result<Taken, ApiError> {
         let chunk_bytes = self.parts.config.remote.chunk_bytes;
+        let last_old_point = self.parts.cluster.image().erasures().last_old_point();
         let written = self.bucket.work(Some(self.pace()), move |objects| {
-            let writer = Writer::new(objects, point, chunk_bytes, rand::random());
+            let writer = Writer::new(objects, point, chunk_bytes, rand::random())
+                .without_packs_until(last_old_point);
             writer.write_all(captures, previous, |partition, reason| {
                 let (topic, partition) = (partition.topic, partition.index);
                 warn!(%topic, %partition, reason, "a log cannot be backed up");
@@ -413,11 +415,13 @@ impl Session {
 
 fn capture_of(image: &ClusterImage, here: &HostedPartition, held: Captured) -> Option<Capture> {
     let placed = image.partition(here.topic.id, here.index)?;
+    let suspect = image.backup().suspects.get(&here.group).map(|it| it.since);
+    let erased = image.erasures().last_old_point_of(here.topic.id);
     Some(Capture {
         partition: here.id(),
         group: here.group,
         epoch: placed.epoch,
-        suspect_until: image.backup().suspects.get(&here.group).map(|it| it.since),
+        suspect_until: suspect.max(erased),
         held,
     })
 }

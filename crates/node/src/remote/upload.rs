@@ -248,6 +248,10 @@ impl Jobs {
         name: Name,
         expected: Option<&Object>,
     ) -> Result<Object, Error> {
+        let cut = match expected {
+            Some(lost) => cut.ending_at(lost.span.end()),
+            None => cut,
+        };
         let size = usize::try_from(cut.span().size()).unwrap_or(usize::MAX);
         self.make_way(size).await;
         let encoded = spawn_blocking(|| cut.encode(name))

@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Running;
 use crate::cleaner::Cleaner;
+use crate::eraser::Eraser;
 use crate::leadership::Handovers;
 use crate::purger::Purger;
 use crate::queue_controls::QueueControls;
@@ -109,7 +110,9 @@ impl Running {
         self.tasks.spawn(controls.run());
     }
 
-    pub(super) fn start_cleaner(&self, throttle: Arc<Throttle>) {
+    /// Starts the two tasks that rewrite logs, which share the throttle.
+    pub(super) fn start_rewriting(&self, throttle: Arc<Throttle>) {
+        self.start_eraser(Arc::clone(&throttle));
         let cleaner = Cleaner {
             config: Arc::clone(&self.config),
             hosted: Arc::clone(&self.hosted),
@@ -121,6 +124,20 @@ impl Running {
             throttle,
         };
         self.tasks.spawn_until(|stop| cleaner.run(stop));
+    }
+
+    fn start_eraser(&self, throttle: Arc<Throttle>) {
+        let eraser = Eraser {
+            cluster: Arc::clone(&self.cluster),
+            hosted: Arc::clone(&self.hosted),
+            shards: self.shards.clone(),
+            store: Arc::clone(&self.store),
+            controller: self.controller.clone(),
+            peers: self.peers.clone(),
+            throttle,
+            max_copy_bytes: self.config.storage.purge_copy_bytes,
+        };
+        self.tasks.spawn_until(|stop| eraser.run(stop));
     }
 
     fn start_purger(&self) {

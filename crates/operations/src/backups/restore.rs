@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use highwater_access::Actor;
-use highwater_backup::{Error, Root, collector};
+use highwater_backup::{Error, Root, collector, erasure};
 use highwater_consensus::now_ms;
 use highwater_controller::backup::{BackupCommand, PointId, RestoreCluster, RestoreTopic};
 use highwater_controller::{ClusterImage, Feature, SCHEMAS_TOPIC, Topic};
@@ -101,9 +101,17 @@ impl Backups {
             let all = candidates(objects, &image, cluster)?;
             let ids = numbered(all.clone(), point)?;
             let mut chosen = choose(objects, &ids, topic.as_deref(), point.is_some())?;
+            if topic.is_some() && image.has_feature(Feature::SafeDefaults) {
+                chosen.erasable_topic = chosen.erasable(objects).map_err(of_bucket)?.pop();
+            }
             if after_point {
                 chosen.take_later_records(objects)?;
                 return Ok((chosen, Losses::default()));
+            }
+            if let Some(cluster) = cluster {
+                let clusters = collector::lineage(cluster, chosen.image.backup());
+                let pending = erasure::announced(objects, &clusters).map_err(of_bucket)?;
+                chosen.take_erasures(objects, pending).map_err(of_bucket)?;
             }
             let losses = chosen.check(objects, image.backup()).map_err(of_bucket)?;
             if validate_only && point.is_none() {
@@ -204,6 +212,7 @@ impl Restore {
                 image: chosen.image_bytes.clone(),
                 max_replicas: self.max_replicas,
                 is_trial: self.is_trial,
+                erasures: Arc::new(chosen.erasures.clone()),
                 by: Actor {
                     principal: login.principal.to_string(),
                     address: login.address.map(|ip| ip.to_string()).unwrap_or_default(),
@@ -223,6 +232,7 @@ impl Restore {
         BackupCommand::RestoreTopic(RestoreTopic {
             point: chosen.root.id.number,
             source: old.id,
+            erasable: chosen.erasable_topic.clone().map(Box::new),
             topic_id: TopicId(Uuid::new_v4()),
             name: name.clone(),
             partitions: count(old),

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use highwater_access::{Login, Policy, Principal, RuleFilter};
 use highwater_backup::{self as backup, Contents, Error, Lost, Objects, Root, Scope};
 use highwater_controller::backup::{Backup, PointId};
+use highwater_controller::erasure::{ErasedTopic, Erasure};
 use highwater_controller::{ClusterImage, Topic};
 use highwater_coordinator::RestoredOffsets;
 use highwater_net::access::{Permission, Resource};
@@ -35,6 +36,10 @@ pub(super) struct Chosen {
     pub(super) topic: Option<Arc<Topic>>,
     /// As [`TopicRestore::later`](highwater_controller::backup::TopicRestore::later).
     pub(super) later: Vec<Range<u64>>,
+    /// For a cluster: the erasures that the bucket lists as pending.
+    pub(super) erasures: Vec<Erasure>,
+    /// For one topic: as [`RestoreTopic::erasable`](highwater_controller::backup::RestoreTopic).
+    pub(super) erasable_topic: Option<ErasedTopic>,
 }
 
 /// What the check of a point has found lost.
@@ -77,6 +82,8 @@ pub(super) fn choose(
             image_bytes,
             topic,
             later: Vec::new(),
+            erasures: Vec::new(),
+            erasable_topic: None,
         });
     }
     Err(match name.filter(|it| highwater_proto::is_topic_name(it)) {

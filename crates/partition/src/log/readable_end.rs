@@ -1,6 +1,6 @@
-//! Where the records of a partition end. Compaction, aborted transactions, power losses and imports
-//! can leave offsets without records behind them, at which a reader that counts records would wait
-//! for ever.
+//! Where the records of a partition end. Compaction, erasures, aborted transactions, power losses
+//! and imports can leave offsets without records behind them, at which a reader that counts records
+//! would wait for ever.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -36,7 +36,10 @@ impl PartitionLog {
         end: Offset,
         read: impl FnOnce(Offset) -> Result<Option<Batches>, Error>,
     ) -> bool {
-        let is_skip = |found: Batches| found.frames.iter().any(|one| !has_records(one));
+        let is_dense = |frame: &Frame| {
+            has_records(frame) && BatchHeader::parse(&frame.payload).is_ok_and(|it| it.is_dense())
+        };
+        let is_skip = |found: Batches| !found.frames.iter().all(is_dense);
         let known = self.shared.transactions();
         end.0.checked_sub(1).map(Offset).is_some_and(|last| {
             last < self.local.cleaned().clean_offset.max(known.moved_below)

@@ -12,7 +12,7 @@ use highwater_storage::Offset;
 use crate::point_state::PointState;
 use crate::producers::ProducerSummary;
 use crate::queue::Step;
-use crate::remote::{Object, Replacement};
+use crate::remote::{ErasureChecked, Object, Replacement};
 use crate::transactions::OpenTransaction;
 
 /// A request to a partition's leader.
@@ -85,6 +85,8 @@ pub enum Command {
     RecordObject(Box<Object>),
     /// The same for an object that takes the place of a recorded one. Needs feature level 10.
     ReplaceObject(Box<Replacement>),
+    /// Note that no recorded chunk holds a record that an erasure removes. Needs feature level 10.
+    NoteErasureChecked(ErasureChecked),
     /// Open, reset or drop a queue. One that is to begin at a time begins at the end of the log.
     ControlQueue(Control),
     /// Apply a step, if its queue is as it was when the step was drafted.

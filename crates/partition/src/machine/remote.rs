@@ -1,10 +1,10 @@
-//! The rule for recording an object.
+//! The rules for recording objects.
 
 use highwater_consensus::machine::Decision;
 
 use super::{PartitionMachine, Response, propose_events};
 use crate::error::Error;
-use crate::remote::Object;
+use crate::remote::{ErasureChecked, Object};
 use crate::state::{Events, Recorded};
 
 impl PartitionMachine {
@@ -35,4 +35,12 @@ impl PartitionMachine {
         };
         Ok(propose_events(&events, Response::ObjectSettled))
     }
+}
+
+pub(super) fn propose_checked(checked: ErasureChecked) -> Decision<Response> {
+    let events = Events {
+        erasure_checked: Some(checked),
+        ..Events::default()
+    };
+    propose_events(&events, Response::ObjectSettled)
 }

@@ -591,6 +591,7 @@ fn a_snapshot_of_another_version_is_refused() {
 #[test]
 fn events_and_snapshot_have_their_bytes() {
     let events = Events {
+        erasure_checked: None,
         queue: None,
         cleaning: None,
         log_start: Some(Offset(5)),

@@ -28,6 +28,8 @@ pub struct Cut {
     blocks: Vec<Span>,
     aborted: AbortedIndex,
     span: Span,
+    /// As [`Footer::end_bytes`].
+    end_bytes: Option<u64>,
 }
 
 impl Cut {
@@ -78,19 +80,41 @@ impl Cut {
                 break;
             }
         }
-        let blocks = blocks(&frames, from.bytes, BLOCK_BYTES.min(chunk_bytes / 4));
-        let Some((span, blocks)) = blocks.and_then(|it| Some((Span::of_all(&it)?, it))) else {
-            return Ok(None);
-        };
-        Ok(Some(Self {
+        Ok(Self::of_frames(frames, aborted, from.bytes, chunk_bytes))
+    }
+
+    /// A chunk of all these frames, which begins at the running total `start_bytes`. `None` if there
+    /// are none, or they do not follow each other.
+    pub fn of_frames(
+        frames: Vec<Frame>,
+        aborted: &AbortedIndex,
+        start_bytes: u64,
+        chunk_bytes: u64,
+    ) -> Option<Self> {
+        let blocks = blocks(&frames, start_bytes, BLOCK_BYTES.min(chunk_bytes / 4))?;
+        let span = Span::of_all(&blocks)?;
+        Some(Self {
             aborted: aborted.part(span.offsets.clone()),
             frames,
             blocks,
             span,
-        }))
+            end_bytes: None,
+        })
     }
 
-    /// What it holds.
+    /// Makes the chunk's span end at the running total of the object that it stands for, although
+    /// an erasure has changed the size of its frames. Does nothing unless it can end at `end`.
+    #[must_use]
+    pub fn ending_at(mut self, end: Place) -> Self {
+        let least_bytes = self.span.bytes.start + self.span.frames * HEADER_BYTES as u64;
+        let fits = self.span.offsets.end == end.offset && end.bytes >= least_bytes;
+        if fits && end.bytes != self.span.bytes.end {
+            self.end_bytes = Some(end.bytes);
+        }
+        self
+    }
+
+    /// What its frames hold and take.
     pub fn span(&self) -> &Span {
         &self.span
     }
@@ -113,6 +137,7 @@ impl Cut {
             blocks: self.blocks,
             aborted: Arc::new(self.aborted),
             objects: Vec::new(),
+            end_bytes: self.end_bytes,
         };
         let (object, bytes) = footer.finish(name, bytes);
         object.verify(&bytes)?;

@@ -33,6 +33,8 @@ pub struct Footer {
     pub aborted: Arc<AbortedIndex>,
     /// Of a page: the objects that it lists.
     pub objects: Vec<Object>,
+    /// Of a chunk that an erasure has changed: the running total at which the original ended.
+    pub end_bytes: Option<u64>,
 }
 
 /// The page that lists a run of objects, and its bytes.
@@ -79,6 +81,7 @@ impl Object {
             name,
             level,
             span,
+            frame_bytes: footer.frame_bytes(),
             footer_bytes,
             footer_crc,
         };
@@ -94,6 +97,7 @@ impl Footer {
     pub fn decode(object: &Object, bytes: &[u8]) -> Result<Self, String> {
         let (path, footer) = Self::parse(bytes, object.footer_crc)?;
         let is_own = path == object.to_string()
+            && footer.frame_bytes() == object.frame_bytes
             && footer.summary() == Some((object.level, object.span.clone()));
         match is_own {
             true => Ok(footer),
@@ -115,6 +119,7 @@ impl Footer {
             blocks: blocks.collect::<Result<_, _>>()?,
             aborted: Arc::new(AbortedIndex::decode(&wire.aborted)?),
             objects: object::decode_list(wire.objects)?,
+            end_bytes: wire.end_bytes,
         };
         Ok((wire.path, footer))
     }
@@ -122,11 +127,19 @@ impl Footer {
     /// The level and the span of its object; `None` if no object has such a footer.
     fn summary(&self) -> Option<(u32, Span)> {
         let Some(first) = self.objects.first() else {
-            return Some((0, Span::of_all(&self.blocks)?));
+            let mut span = Span::of_all(&self.blocks)?;
+            span.bytes.end = self.end_bytes.unwrap_or(span.bytes.end);
+            return (!span.bytes.is_empty()).then_some((0, span));
         };
         let span = Span::of_all(self.objects.iter().map(|it| &it.span))?;
         let is_even = self.objects.iter().all(|it| it.level == first.level);
         (is_even && self.blocks.is_empty()).then_some((first.level + 1, span))
+    }
+
+    /// As [`Object::frame_bytes`].
+    fn frame_bytes(&self) -> Option<u64> {
+        self.end_bytes?;
+        Some(Span::of_all(&self.blocks)?.size())
     }
 
     /// Appends itself to the `frames` of its blocks.
@@ -136,6 +149,7 @@ impl Footer {
             name,
             level,
             span,
+            frame_bytes: self.frame_bytes(),
             footer_bytes: 0,
             footer_crc: 0,
         };
@@ -145,6 +159,7 @@ impl Footer {
             blocks: self.blocks.iter().map(Span::encode).collect(),
             aborted: self.aborted.encode(),
             objects: object::encode_list(&self.objects),
+            end_bytes: self.end_bytes,
         };
         let footer = footer.encode_to_vec();
         object.footer_bytes = u32::try_from(footer.len()).expect("it is smaller than the state");

@@ -40,6 +40,8 @@ pub struct Object {
     pub level: u32,
     /// The frames in it, or in the chunks below it.
     pub span: Span,
+    /// The size of a chunk's frames, if an erasure has made it differ from that of the span.
+    pub(super) frame_bytes: Option<u64>,
     pub(super) footer_bytes: u32,
     pub(super) footer_crc: u32,
 }
@@ -49,7 +51,8 @@ pub struct Object {
 pub struct Span {
     /// Their offsets.
     pub offsets: Range<Offset>,
-    /// The running total of the partition's uploaded bytes, before and after them.
+    /// The running total of the partition's uploaded bytes, before and after them. An erasure does
+    /// not change that of an object, because later objects continue it.
     pub bytes: Range<u64>,
     /// The term of the first.
     pub first_term: Term,
@@ -93,7 +96,10 @@ impl Object {
 
     /// Where its footer is in it.
     pub fn footer_range(&self) -> Range<u64> {
-        let start = if self.level == 0 { self.span.size() } else { 0 };
+        let start = match self.level {
+            0 => self.frame_bytes.unwrap_or(self.span.size()),
+            _ => 0,
+        };
         start..start + u64::from(self.footer_bytes)
     }
 
@@ -107,6 +113,7 @@ impl Object {
             random: self.name.random,
             level: self.level,
             span: Some(self.span.encode()),
+            frame_bytes: self.frame_bytes,
             footer_bytes: self.footer_bytes,
             footer_crc: self.footer_crc,
         }
@@ -131,6 +138,7 @@ impl Object {
         let span = Span::decode(wire.span.ok_or("an object has no span")?)?;
         let is_possible = wire.level <= MAX_LEVEL
             && (1..=MAX_BYTES).contains(&wire.footer_bytes.into())
+            && wire.frame_bytes.is_none_or(|bytes| bytes <= MAX_BYTES)
             && (wire.level > 0 || span.size() <= MAX_BYTES);
         if !is_possible {
             return Err("an object has an impossible size".to_owned());
@@ -145,6 +153,7 @@ impl Object {
             },
             level: wire.level,
             span,
+            frame_bytes: wire.frame_bytes,
             footer_bytes: wire.footer_bytes,
             footer_crc: wire.footer_crc,
         })

@@ -1,5 +1,6 @@
 //! The deterministic simulator: seeds that must be clean.
 
+mod erased;
 mod held;
 mod lossy;
 mod planted;
@@ -85,6 +86,7 @@ fn reach(counts: &mut Counts, counter: Counter, options: &Options) {
 fn assert_each_state_is_reached(counts: &Counts) {
     let elsewhere = [
         &queued::COUNTERS[..],
+        &erased::COUNTERS[..],
         &held::COUNTERS[..],
         &lossy::COUNTERS[..],
     ]

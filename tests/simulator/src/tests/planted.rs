@@ -75,6 +75,7 @@ const FINDERS: [(Bug, Check, u64); Bug::ALL.len()] = [
     (Bug::LastStartForgotten, Check::StartIsSafe, 0),
     (Bug::RecoveryReusesOffsets, Check::OffsetGivenOnce, 1),
     (Bug::RestoreReusesOffsets, Check::OffsetGivenOnce, 0),
+    (Bug::ErasureNotConfirmed, Check::ErasedStaysGone, 0),
 ];
 
 #[test]

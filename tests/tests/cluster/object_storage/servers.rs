@@ -4,7 +4,7 @@
 
 use std::ffi::OsStr;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use highwater_kit::process::Setup;
@@ -31,7 +31,7 @@ const SERVERS: [(&str, Start); 3] = [
 pub(crate) struct Server {
     process: Member,
     ports: [ReservedPort; 8],
-    _data: tempfile::TempDir,
+    data: tempfile::TempDir,
 }
 
 impl Server {
@@ -48,12 +48,21 @@ impl Server {
         Some(Self {
             process: start(&program, data.path(), &ports),
             ports,
-            _data: data,
+            data,
         })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
         self.ports[0].address()
+    }
+
+    /// The folder in which MinIO keeps the bucket's objects; that of all data for other servers.
+    pub(super) fn folder(&self) -> PathBuf {
+        let bucket = self.data.path().join("logs");
+        if bucket.exists() {
+            return bucket;
+        }
+        self.data.path().to_owned()
     }
 
     pub(super) fn signal(&self, signal: Signal) {

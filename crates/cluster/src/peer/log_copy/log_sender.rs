@@ -233,6 +233,7 @@ impl Giving {
                 cleaned: cleaned.is_rewritten().then(|| CleanedLog {
                     version: cleaned.version,
                     rewritten_below: cleaned.rewritten_below.0,
+                    compacted_below: Some(cleaned.compacted_below.0),
                     as_of: cleaned.as_of.0,
                     clean_offset: cleaned.clean_offset.0,
                     first_tombstone: cleaned.first_tombstone.map(u64::from),

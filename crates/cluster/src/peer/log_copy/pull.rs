@@ -268,6 +268,11 @@ impl Pulls {
             cleaned: beginning.cleaned.map_or(Cleaned::NEVER, |cleaned| Cleaned {
                 version: cleaned.version,
                 rewritten_below: RaftIndex(cleaned.rewritten_below),
+                compacted_below: RaftIndex(
+                    cleaned
+                        .rewritten_below
+                        .min(cleaned.compacted_below.unwrap_or(u64::MAX)),
+                ),
                 as_of: RaftIndex(cleaned.as_of),
                 clean_offset: Offset(cleaned.clean_offset),
                 first_tombstone: cleaned.first_tombstone.map(Offset),

@@ -114,6 +114,7 @@ fn a_restore_gives_new_groups_that_have_founders_until_an_exact_point() {
         image: old.image().snapshot(),
         max_replicas: None,
         is_trial: false,
+        erasures: Arc::default(),
         by: Actor::default(),
         avoid: BTreeSet::new(),
         validate_only: false,

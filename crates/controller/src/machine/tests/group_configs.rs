@@ -95,6 +95,7 @@ fn a_restore_brings_the_configs_of_groups_that_have_none() {
         image: old.image().snapshot(),
         max_replicas: None,
         is_trial: false,
+        erasures: Arc::default(),
         by: Actor::default(),
         avoid: BTreeSet::new(),
         validate_only: false,

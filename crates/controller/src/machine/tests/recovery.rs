@@ -477,6 +477,7 @@ fn a_replica_that_waits_for_its_seed_is_no_survivor() {
         later: Vec::new(),
         point: controller.take_point(true, 1).id.number,
         source: topic_id(2),
+        erasable: None,
         topic_id: topic_id(1),
         name: "a".to_owned(),
         partitions: 1,
