@@ -149,7 +149,8 @@ impl GroupConsumer {
     }
 
     /// Waits until the output of the last commit is visible. A commit in one request is answered
-    /// before its markers are written, and the producer's next commit is not answered until they are.
+    /// before its markers are written, and the producer's next commit is not answered until they
+    /// are.
     pub(super) async fn await_markers(&mut self) {
         let state = self.exactly_once.as_ref().filter(|it| !it.is_in_doubt);
         let Some(producer) = state.and_then(|state| state.producer.as_ref()) else {

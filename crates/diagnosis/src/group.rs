@@ -113,8 +113,8 @@ pub(crate) fn explain_member(
     Some(Diagnosis::new(Cause::RegexMatchesNothing, why))
 }
 
-/// The diagnosis for a partition of an empty group. `lag` says how much there is to read, and `start`
-/// how to start a member.
+/// The diagnosis for a partition of an empty group. `lag` says how much there is to read, and
+/// `start` how to start a member.
 pub(crate) fn without_members(
     group: &GroupFacts,
     place: &TopicPartition,

@@ -1,9 +1,10 @@
-//! The task that does this broker's part of each round of an erasure, and reports to the controller.
+//! The task that does this broker's part of each round of an erasure, and reports to the
+//! controller.
 //!
-//! For each of its replicas, it waits for the leader's [check](rounds), and then reads the log. In a
-//! `Rewrite` round it [rewrites](replica) the segments with a match. In a `Confirm` round it reports
-//! the first match, or else purges the disk. It stores nothing: after a restart, it begins the round
-//! again.
+//! For each of its replicas, it waits for the leader's [check](rounds), and then reads the log. In
+//! a `Rewrite` round it [rewrites](replica) the segments with a match. In a `Confirm` round it
+//! reports the first match, or else purges the disk. It stores nothing: after a restart, it begins
+//! the round again.
 
 mod replica;
 pub(super) mod rounds;

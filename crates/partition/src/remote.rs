@@ -52,8 +52,8 @@ pub struct ErasureChecked {
     /// The leader's term. The event raises the watermark above all names that the leader has given
     /// out, so that garbage collection can delete what failed uploads have left.
     pub term: Term,
-    /// Where the checked chunks end. An upload that the leader has given up on may still be recorded
-    /// before the event, which then does not count.
+    /// Where the checked chunks end. An upload that the leader has given up on may still be
+    /// recorded before the event, which then does not count.
     pub uploaded_end: Offset,
 }
 

@@ -181,7 +181,7 @@ const PURE: &[&str] = &[
     "crates/commands/src/pair.rs",
     "crates/commands/src/profile/field.rs",
     "crates/commands/src/profile/mod.rs",
-    "crates/commands/src/verdict_table.rs",
+    "crates/commands/src/diagnosis_table.rs",
     "cli/src/consume_limits.rs",
 ];
 

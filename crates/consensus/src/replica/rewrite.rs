@@ -19,7 +19,8 @@ pub enum RewriteStep {
     Prepare(Answer<Rewritable>),
     /// See [`Log::begin_rewrite`].
     Begin(Range<RaftIndex>, Answer<Result<Rewrite, Error>>),
-    /// The same for an erasure, which needs no state and may rewrite a log that has evicted records.
+    /// The same for an erasure, which needs no state and may rewrite a log that has evicted
+    /// records.
     BeginErasure(Range<RaftIndex>, Answer<Result<Rewrite, Error>>),
     /// See [`Log::install_rewritten`].
     Install(Box<Rewritten>, Answer<Result<(), Error>>),

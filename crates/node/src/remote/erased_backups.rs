@@ -1,8 +1,8 @@
 //! The last step of an erasure, on the active controller's broker.
 //!
-//! Once no older point is kept, the collector makes a pass. The erasure is complete if a scan of the
-//! bucket then finds none of its records. So whatever keeps an object alive delays the erasure, and
-//! cannot go unnoticed.
+//! Once no older point is kept, the collector makes a pass. The erasure is complete if a scan of
+//! the bucket then finds none of its records. So whatever keeps an object alive delays the erasure,
+//! and cannot go unnoticed.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;

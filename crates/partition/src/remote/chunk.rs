@@ -83,8 +83,8 @@ impl Cut {
         Ok(Self::of_frames(frames, aborted, from.bytes, chunk_bytes))
     }
 
-    /// A chunk of all these frames, which begins at the running total `start_bytes`. `None` if there
-    /// are none, or they do not follow each other.
+    /// A chunk of all these frames, which begins at the running total `start_bytes`. `None` if
+    /// there are none, or they do not follow each other.
     pub fn of_frames(
         frames: Vec<Frame>,
         aborted: &AbortedIndex,
