@@ -171,7 +171,8 @@ def test_a_restore_from_an_older_point_erases_again(tmp_path: Path) -> None:
 def test_a_topic_that_was_deleted_before_the_request_is_erased_when_restored(
     tmp_path: Path,
 ) -> None:
-    with Highwater(tmp_path, settings=with_bucket(tmp_path)) as broker:
+    settings = {**with_bucket(tmp_path), "remote.chunk_bytes": 1 << 20}
+    with Highwater(tmp_path, settings=settings) as broker:
         broker.cli("topic create other")
         broker.cli("topic create t -p 1")
         kept = write(Client(broker.bootstrap), "t", ["none"], 10)
