@@ -157,11 +157,15 @@ fn authorize(caller: &Caller, request: &v1::EraseRequest) -> Result<(), ApiError
 
 /// The error names no topic, because the caller may not be allowed to know of it.
 fn authorize_all_topics(caller: &Caller, image: &ClusterImage) -> Result<(), ApiError> {
+    let is_allowed = |name| {
+        caller.can(Permission::Describe, Resource::Topic(name))
+            && caller.can(Permission::Delete, Resource::Topic(name))
+    };
     let mut topics = image.client_topics().filter(|it| it.name != SCHEMAS_TOPIC);
-    if topics.all(|topic| caller.can(Permission::Delete, Resource::Topic(&topic.name))) {
+    if topics.all(|topic| is_allowed(&topic.name)) {
         return Ok(());
     }
-    let problem = "you may not delete from every topic: name the topics to erase from";
+    let problem = "you may not describe and delete every topic: name the topics to erase from";
     Err(ApiError::new(Reason::TopicAuthorizationFailed, problem))
 }
 

@@ -1,4 +1,4 @@
-"""Erasures, judged by a scan of all files and by what Kafka's clients read afterwards."""
+"""Erasures, judged by a scan of all files and by what Kafka clients read afterwards."""
 
 import json
 import re
@@ -244,6 +244,32 @@ def test_keys_with_schemas_compacted_topics_and_dead_letters_are_covered(tmp_pat
         assert files_with(tmp_path, KEY, SECRET) == []
         assert broker.cli("consume users -e") == "kept\n"
         assert broker.cli("queue work mail jobs -e -- cat") == "next"
+
+
+def test_a_user_who_cannot_see_all_the_records_is_refused(tmp_path: Path) -> None:
+    password = tmp_path / "password"
+    password.write_text("a long enough password")
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create users")
+        broker.cli("topic create hidden")
+        broker.cli("schema add hidden-key - --type avro", '"string"')
+        line = json.dumps({"key": KEY, "value": SECRET})
+        broker.cli("produce users --format json --key-schema hidden-key", line)
+        broker.cli(f"user create admin --admin --new-password-file {password}")
+        broker.cli(f"user create clerk --new-password-file {password}")
+        broker.cli("grant clerk read,delete,describe-configs topic *")
+        broker.cli("grant clerk describe topic hidden --deny")
+        broker.stop(1)
+        broker.configure(1, {"auth.methods": "scram"})
+        broker.start(1)
+
+        for scope, cause in [("--all-topics", "every topic"), ("users", "the schema 1")]:
+            refused = broker.attempt(
+                f"erase {scope} --key {KEY} --user clerk --password-file {password}"
+            )
+            assert refused.returncode == 1
+            assert cause in refused.stderr
+        assert broker.cli_json(f"erase status --user admin --password-file {password}") == []
 
 
 def test_a_purge_on_request_has_no_limit_on_what_it_copies(tmp_path: Path) -> None:

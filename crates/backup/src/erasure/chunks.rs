@@ -1,4 +1,4 @@
-//! Writes the chunks that hold selected records anew, and the pages above them.
+//! Rewrites the chunks that hold selected records, and the pages above them.
 
 use std::collections::HashSet;
 

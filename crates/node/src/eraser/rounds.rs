@@ -81,7 +81,7 @@ pub(crate) async fn note_checked(
 }
 
 /// An erasure also removes the tombstones of its keys. Readers of a compacted topic get as long to
-/// see them as for any other tombstone, or they would keep their rows for ever.
+/// see them as for any other tombstone, or they would keep their rows forever.
 pub(super) fn check_readers_had_time(
     erasure: &Erasure,
     here: &HostedPartition,
@@ -92,7 +92,7 @@ pub(super) fn check_readers_had_time(
         return Ok(());
     }
     let Some(now) = peers.clock().now() else {
-        return Err("this broker doubts its clock: see highwater cluster health".to_owned());
+        return Err("this broker's clock is untrusted: see highwater cluster health".to_owned());
     };
     let due_ms = erasure
         .requested_ms

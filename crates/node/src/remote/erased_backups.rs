@@ -55,10 +55,11 @@ impl Jobs {
                 }
                 let erasure = erasure.clone();
                 let work = move |objects: &dyn Objects| announce(objects, cluster, &erasure);
-                match self.bucket.work(None, work).await {
-                    Ok(()) => drop(announced.insert(key)),
-                    Err(error) => debug!(%error, "an erasure cannot be listed in the bucket"),
+                if let Err(error) = self.bucket.work(None, work).await {
+                    debug!(%error, "an erasure cannot be listed in the bucket");
+                    continue;
                 }
+                announced.insert(key);
             }
         }
     }
