@@ -210,6 +210,23 @@ pub(crate) fn plan(answers: &[Answer], chosen: &[u64]) -> Vec<OfflinePartition> 
     lost.collect()
 }
 
+/// The brokers that a plan counts as lost although nothing shows it: they have not answered, are
+/// not silent, and have not lost their disks. Such a broker has come up a moment ago.
+pub(crate) fn unexplained(answers: &[Answer], plan: &[OfflinePartition]) -> BTreeSet<u32> {
+    let mut brokers = BTreeSet::new();
+    for partition in plan {
+        let is_silent = |broker: &u32| partition.silent.iter().any(|it| it.broker == *broker);
+        brokers.extend(partition.lost.iter().filter(|broker| !is_silent(broker)));
+    }
+    for (broker, answer) in answers {
+        brokers.remove(broker);
+        for wiped in answer.partitions.iter().flat_map(|it| &it.lost_broker_ids) {
+            brokers.remove(wiped);
+        }
+    }
+    brokers
+}
+
 /// The partitions of which no replica knows a leader, with the reports on their newest replicas.
 fn leaderless(answers: &[Answer]) -> BTreeMap<TopicPartition, Vec<Report<'_>>> {
     let mut partitions: BTreeMap<TopicPartition, Vec<Report<'_>>> = BTreeMap::new();

@@ -4,7 +4,7 @@ use highwater_proto::task::join_all;
 use highwater_proto::{ApiError, Reason, boxed, v1};
 
 use super::Admin;
-use crate::recovery::{OfflinePartition, plan};
+use crate::recovery::{Answer, OfflinePartition, plan, unexplained};
 use crate::rpc::Route;
 use crate::{Error, metadata};
 
@@ -34,19 +34,37 @@ impl Admin {
         logs: &[u64],
     ) -> Result<Vec<OfflinePartition>, Error> {
         let brokers = self.metadata(&[]).await?.brokers;
-        let up = brokers.into_iter().filter(|broker| broker.alive);
-        let asked = up.map(|broker| async move {
+        let up = brokers.iter().filter(|broker| broker.alive);
+        let answers = self.ask_for_leaderless(up.collect(), topics).await;
+        let mut answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
+        // A broker may have come up after the metadata was read, and may have the best replica.
+        let unexplained = unexplained(&answers, &plan(&answers, logs));
+        let late = brokers
+            .iter()
+            .filter(|broker| unexplained.contains(&broker.broker_id));
+        let late_answers = self.ask_for_leaderless(late.collect(), topics).await;
+        answers.extend(late_answers.into_iter().flatten());
+        Ok(plan(&answers, logs))
+    }
+
+    async fn ask_for_leaderless(
+        &self,
+        brokers: Vec<&v1::Broker>,
+        topics: &[String],
+    ) -> Vec<Result<Answer, Error>> {
+        let mut questions = Vec::new();
+        for broker in brokers {
             let request = v1::DescribeLeaderlessRequest {
                 topics: topics.to_vec(),
                 with_transactions: true,
             };
-            let address = metadata::address_of(&broker);
-            let answer = self.leaderless_on(&address, request).await?;
-            Ok::<_, Error>((broker.broker_id, answer))
-        });
-        let answers = join_all(asked).await;
-        let answers = answers.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(plan(&answers, logs))
+            questions.push(async move {
+                let address = metadata::address_of(broker);
+                let answer = self.leaderless_on(&address, request).await?;
+                Ok((broker.broker_id, answer))
+            });
+        }
+        join_all(questions).await
     }
 
     /// Recovers a partition from its one remaining replica. **Records that only the other replicas

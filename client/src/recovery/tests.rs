@@ -457,6 +457,20 @@ fn a_broker_that_knows_older_replicas_is_not_asked() {
 }
 
 #[test]
+fn a_broker_that_is_heard_but_was_not_asked_is_unexplained() {
+    let mut known = answers(&[1, 2, 3, 4], &[(1, None)]);
+    let report = &mut known[0].1.partitions[0];
+    report.lost_broker_ids = vec![3];
+    report.silent = vec![v1::SilentBroker {
+        broker_id: 4,
+        silent_ms: 90_000,
+        lost_after_ms: 60_000,
+    }];
+    assert_eq!(plan(&known)[0].lost, [1, 2, 3, 4]);
+    assert_eq!(unexplained(&known, &plan(&known)), BTreeSet::from([2]));
+}
+
+#[test]
 fn who_heard_a_silent_broker_last_says_how_long_it_still_has() {
     let states = [(1, holds(3, 8)), (2, holds(3, 7))];
     let mut known = answers(&[1, 2, 3, 4, 5], &states);
