@@ -29,7 +29,7 @@ pub use cluster::{
     BrokerDescription, BrokerState, BrokerStatus, ClusterDescription, Finding, HealthState,
     MissingBroker, join_address,
 };
-pub use erasure::{ErasureCheck, ErasureStatus, ErasureStep};
+pub use erasure::{ERASURE_DIGEST_BYTES, ErasureCheck, ErasureStatus, ErasureStep};
 pub use group::{
     FencedMember, GroupDescription, GroupKind, GroupState, GroupSummary, MemberClock,
     MemberDescription, MemberState, PausedPartition,

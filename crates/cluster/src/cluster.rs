@@ -13,7 +13,7 @@ mod peer_methods;
 mod producer_ids;
 mod queue_leaders;
 mod queue_starts;
-mod ranges;
+pub(crate) mod ranges;
 mod redundancy;
 mod relay;
 mod schema_log;

@@ -11,14 +11,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use highwater_proto::description::ErasureStep;
+use highwater_proto::description::{ERASURE_DIGEST_BYTES, ErasureStep};
 use highwater_proto::{BrokerId, TopicId, TopicIdPartition};
 use uuid::Uuid;
 
 use crate::SCHEMAS_TOPIC;
-
-/// The bytes of the digest of one key.
-const DIGEST_BYTES: usize = 16;
 
 /// A request to erase the records with certain keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,7 +129,7 @@ pub(crate) enum ErasureEvent {
 impl Erasure {
     /// The number of its keys.
     pub fn key_count(&self) -> usize {
-        self.digests.len() / DIGEST_BYTES
+        self.digests.len() / ERASURE_DIGEST_BYTES
     }
 
     /// Whether any step is left.

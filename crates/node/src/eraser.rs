@@ -209,12 +209,12 @@ impl Eraser {
             return Err("its replica is being rebuilt".to_owned());
         }
         self.check_turn(erasure, here)?;
-        let Some(mut selection) = selection(erasure, id) else {
+        let Some(selection) = selection(erasure, id) else {
             return Ok(Outcome::Clean);
         };
-        selection.end = selection.end.min(here.shared.high_watermark());
+        let high_watermark = here.shared.high_watermark();
         let position = work.positions.entry(log).or_default();
-        let pass = Pass::new(here.reader.clone(), selection, *position);
+        let pass = Pass::new(here.reader.clone(), selection, *position, high_watermark);
         self.run_pass(erasure, here, pass, position, stop).await
     }
 

@@ -3,6 +3,9 @@
 use crate::v1;
 use crate::wire::{enumerations, records};
 
+/// The size of the digest by which an erasure knows a key.
+pub const ERASURE_DIGEST_BYTES: usize = 16;
+
 /// An erasure, as one broker knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErasureStatus {

@@ -201,22 +201,24 @@ impl Rewrite {
     /// # Errors
     /// [`Error::Invalid`] unless it is complete; those of the disk.
     pub fn finish(
-        self,
+        mut self,
         as_of: RaftIndex,
         clean_offset: Offset,
         first_tombstone: Option<Offset>,
     ) -> Result<Rewritten> {
-        let mut rewritten = self.finish_erasure()?;
-        let base = rewritten.rewrite.base;
-        rewritten.is_compaction = true;
-        rewritten.cleaned = Cleaned {
-            compacted_below: base.compacted_below.max(rewritten.end()),
-            as_of: base.as_of.max(as_of),
+        let synced = self.sync_copies()?;
+        let cleaned = Cleaned {
+            compacted_below: synced.compacted_below.max(self.indexes.end),
+            as_of: synced.as_of.max(as_of),
             clean_offset,
             first_tombstone,
-            ..rewritten.cleaned
+            ..synced
         };
-        Ok(rewritten)
+        Ok(Rewritten {
+            rewrite: self,
+            cleaned,
+            is_compaction: true,
+        })
     }
 
     /// Syncs the copies that [`Rewrite::copy_all`] has made. Blocks.
@@ -224,6 +226,20 @@ impl Rewrite {
     /// # Errors
     /// As [`Rewrite::finish`].
     pub fn finish_erasure(mut self) -> Result<Rewritten> {
+        let synced = self.sync_copies()?;
+        let cleaned = Cleaned {
+            as_of: synced.as_of.max(self.indexes.end.previous()),
+            ..synced
+        };
+        Ok(Rewritten {
+            rewrite: self,
+            cleaned,
+            is_compaction: false,
+        })
+    }
+
+    /// Completes the copies. Returns the log's state with the changes that every rewrite makes.
+    fn sync_copies(&mut self) -> Result<Cleaned> {
         self.end_filler()?;
         self.output.finish()?;
         let Output { directory, end, .. } = &self.output;
@@ -233,16 +249,10 @@ impl Rewrite {
                 "the copy does not end where its originals do",
             ));
         }
-        let cleaned = Cleaned {
+        Ok(Cleaned {
             version: directory.random(),
             rewritten_below: self.base.rewritten_below.max(self.indexes.end),
-            as_of: self.base.as_of.max(self.indexes.end.previous()),
             ..self.base
-        };
-        Ok(Rewritten {
-            rewrite: self,
-            cleaned,
-            is_compaction: false,
         })
     }
 

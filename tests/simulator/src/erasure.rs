@@ -272,7 +272,11 @@ impl World {
         progress: &Progress,
         work: &mut Work,
     ) -> Found {
-        let new_pass = || (Pass::new(hosted.reader.clone(), selection, Offset(0)), None);
+        let new_pass = || {
+            let high_watermark = hosted.shared.high_watermark();
+            let pass = Pass::new(hosted.reader.clone(), selection, Offset(0), high_watermark);
+            (pass, None)
+        };
         let (mut pass, answer) = work.passes.remove(&hosted.replica).unwrap_or_else(new_pass);
         if let Some(Ok(Ok(rewrite))) = answer.map(|mut answer| answer.try_recv()) {
             pass.begun(rewrite);
@@ -391,7 +395,7 @@ fn broker_of(node: NodeId) -> BrokerId {
 
 /// Whether the readable part of a log has a selected record.
 fn has_match(log: LogReader, selection: &Selection) -> bool {
-    let mut pass = Pass::new(log, selection.clone(), Offset(0));
+    let mut pass = Pass::new(log, selection.clone(), Offset(0), selection.end);
     loop {
         match pass.step() {
             Ok(Step::Read(_)) => {}

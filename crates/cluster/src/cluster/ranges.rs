@@ -99,15 +99,20 @@ async fn export(
     Ok(answer)
 }
 
+/// The `compacted_below` of a peer's message. A broker that knows no erasure sends none, because
+/// only compaction rewrites its logs.
+pub(crate) fn compacted_below(sent: Option<u64>, rewritten_below: u64) -> RaftIndex {
+    RaftIndex(sent.unwrap_or(rewritten_below).min(rewritten_below))
+}
+
 /// The frames of an answer, if it has any.
 pub fn exported(answer: wire::FetchRangeResponse) -> Option<ExportedFrames> {
-    let compacted_below = answer.compacted_below.unwrap_or(u64::MAX);
     (!answer.frames.is_empty()).then_some(ExportedFrames {
         frames: answer.frames,
         trimmed_below: answer.trimmed_below.map(RaftIndex),
         compaction: Compaction {
             rewritten_below: RaftIndex(answer.rewritten_below),
-            compacted_below: RaftIndex(answer.rewritten_below.min(compacted_below)),
+            compacted_below: compacted_below(answer.compacted_below, answer.rewritten_below),
             as_of: RaftIndex(answer.as_of),
             clean_offset: Offset(answer.clean_offset),
         },

@@ -80,8 +80,7 @@ impl Erasures {
                 return Err(unavailable(format!("partition {index} of {name}: {why}")));
             }
             for here in hosted.of_topic(topic.id) {
-                if let Some(mut selection) = selection(erasure, here.id()) {
-                    selection.end = selection.end.min(here.shared.high_watermark());
+                if let Some(selection) = selection(erasure, here.id()) {
                     replicas.push((here, selection));
                 }
             }
@@ -110,7 +109,8 @@ fn verify_replicas(
         };
         let name = || format!("partition {} of topic {}", here.index, here.topic.name);
         let unreadable = |error: Error| unavailable(format!("{}: {error}", name()));
-        let mut pass = Pass::new(here.reader.clone(), selection, from);
+        let high_watermark = here.shared.high_watermark();
+        let mut pass = Pass::new(here.reader.clone(), selection, from, high_watermark);
         while let Some(mut check) = pass.count().map_err(unreadable)? {
             if check.matches > 0 {
                 check.first_match = Some(name());

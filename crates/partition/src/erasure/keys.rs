@@ -1,9 +1,8 @@
 //! A set of keys that holds only their digests, so that the keys themselves are never stored.
 
 use bytes::Bytes;
+use highwater_proto::description::ERASURE_DIGEST_BYTES;
 use siphasher::sip128::SipHasher24;
-
-const DIGEST_BYTES: usize = 16;
 
 /// See the module's documentation.
 #[derive(Clone, Debug)]
@@ -37,7 +36,7 @@ impl Keys {
 
     /// Whether `key` is in the set.
     pub fn contains(&self, key: &[u8]) -> bool {
-        let (digests, _) = self.digests.as_chunks::<DIGEST_BYTES>();
+        let (digests, _) = self.digests.as_chunks::<ERASURE_DIGEST_BYTES>();
         let digest = self.hasher.hash(key).as_bytes();
         digests.binary_search(&digest).is_ok()
     }

@@ -38,8 +38,15 @@ pub struct Pass {
 
 impl Pass {
     /// A pass from the offset `from` on. From 0, it includes the trimmed and evicted records that
-    /// are still in the segments. The selection must not end above the high watermark.
-    pub fn new(log: LogReader, selection: Selection, from: Offset) -> Self {
+    /// are still in the segments. It ends at the `high_watermark`, because later records may yet be
+    /// truncated.
+    pub fn new(
+        log: LogReader,
+        mut selection: Selection,
+        from: Offset,
+        high_watermark: Offset,
+    ) -> Self {
+        selection.end = selection.end.min(high_watermark);
         Self {
             log,
             selection,

@@ -19,7 +19,7 @@ fn erase(replica: &mut Replica, keys: &[&str], end: u64) {
         keys: Keys::new(&SALT, keys),
         end: Offset(end),
     };
-    let mut pass = Pass::new(replica.log.reader(), selection, Offset(0));
+    let mut pass = Pass::new(replica.log.reader(), selection, Offset(0), Offset(end));
     loop {
         match pass.step().unwrap() {
             Step::Read(_) => {}

@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Code, Status, Streaming};
 use tracing::{debug, info, warn};
 
+use crate::cluster::ranges::compacted_below;
 use crate::peer::shared::Groups;
 use crate::peer::{Peers, wire};
 
@@ -268,11 +269,7 @@ impl Pulls {
             cleaned: beginning.cleaned.map_or(Cleaned::NEVER, |cleaned| Cleaned {
                 version: cleaned.version,
                 rewritten_below: RaftIndex(cleaned.rewritten_below),
-                compacted_below: RaftIndex(
-                    cleaned
-                        .rewritten_below
-                        .min(cleaned.compacted_below.unwrap_or(u64::MAX)),
-                ),
+                compacted_below: compacted_below(cleaned.compacted_below, cleaned.rewritten_below),
                 as_of: RaftIndex(cleaned.as_of),
                 clean_offset: Offset(cleaned.clean_offset),
                 first_tombstone: cleaned.first_tombstone.map(Offset),
