@@ -129,8 +129,22 @@ impl Hints {
 /// of one instant, and a text with and without JSON's quotes. Index files hold these hashes, so a
 /// change of this function needs a new version of those files.
 pub fn key_hash(key: &[u8]) -> u32 {
-    let hash = str::from_utf8(key).map_or_else(|_| xxh3_64(key), text_hash);
+    let hash = if may_have_other_spellings(key)
+        && let Ok(text) = str::from_utf8(key)
+    {
+        text_hash(text)
+    } else {
+        xxh3_64(key)
+    };
     (hash >> 32) as u32
+}
+
+/// Whether a key may be quoted, a number or a time. Most keys are not, and need no parsing.
+fn may_have_other_spellings(key: &[u8]) -> bool {
+    const FLOAT_WORDS: [&[u8]; 3] = [b"inf", b"infinity", b"nan"];
+    let key = key.trim_ascii();
+    let begins_with_letter = key.first().is_some_and(u8::is_ascii_alphabetic);
+    !begins_with_letter || FLOAT_WORDS.iter().any(|it| key.eq_ignore_ascii_case(it))
 }
 
 fn text_hash(text: &str) -> u64 {
@@ -266,6 +280,22 @@ mod tests {
         assert_eq!(times(&format!("{first} < _timestamp")), 1000..=i64::MAX);
         assert_eq!(times(&format!("NOT {between}")), i64::MIN..=i64::MAX);
         assert_eq!(times(&format!("{between} OR paid")), i64::MIN..=i64::MAX);
+    }
+
+    #[test]
+    fn a_key_that_is_not_parsed_has_the_hash_that_parsing_gives() {
+        for key in [
+            "N123",
+            " a ",
+            "NaN",
+            " -inf",
+            "Infinity ",
+            "e5",
+            "abcd-01-01",
+            "",
+        ] {
+            assert_eq!(u64::from(key_hash(key.as_bytes())), text_hash(key) >> 32);
+        }
     }
 
     #[test]

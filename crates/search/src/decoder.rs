@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use highwater_proto::batch::Record;
+use highwater_proto::batch::Headers;
 use highwater_schema::{Framed, Part, Schema, SchemaId};
 
 /// Bounds the cache, because keys that are binary numbers can look like millions of schema ids.
@@ -49,17 +49,15 @@ pub(crate) struct Decoder {
 }
 
 impl Decoder {
+    /// Decodes `bytes`, which are this `part` of a record with these `headers`.
     pub(crate) fn decode(
         &mut self,
-        record: &Record,
+        bytes: Option<&[u8]>,
+        headers: &Headers,
         part: Part,
         source: &dyn SchemaSource,
     ) -> Result<Decoded, StaleSchemas> {
-        let bytes = match part {
-            Part::Key => record.key.as_deref(),
-            Part::Value => record.value.as_deref(),
-        };
-        let header = record.headers.get(part.header());
+        let header = headers.get(part.header());
         let Some(framed) = bytes.and_then(|bytes| Framed::read(bytes, header.as_deref())) else {
             return Ok(Decoded::Plain);
         };

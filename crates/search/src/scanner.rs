@@ -306,11 +306,11 @@ impl Scanner {
         if !self.settings.decodes || !self.filter.reads(part) {
             return Ok(None);
         }
-        let part = match part {
-            filter::Part::Key => Part::Key,
-            filter::Part::Value => Part::Value,
+        let (part, bytes) = match part {
+            filter::Part::Key => (Part::Key, record.key.as_deref()),
+            filter::Part::Value => (Part::Value, record.value.as_deref()),
         };
-        match self.decoder.decode(record, part, schemas)? {
+        match self.decoder.decode(bytes, &record.headers, part, schemas)? {
             Decoded::Plain => Ok(None),
             Decoded::Json(json) => Ok(Some(json)),
             Decoded::Failed(reason) => {

@@ -34,6 +34,17 @@ pub struct Record {
     pub headers: Headers,
 }
 
+/// A record without its value, whose key is borrowed from the batch.
+#[derive(Debug)]
+pub struct RecordKey<'a> {
+    /// As [`Record::timestamp_ms`].
+    pub timestamp_ms: i64,
+    /// `None` and empty are different.
+    pub key: Option<&'a [u8]>,
+    /// Decoded when asked for.
+    pub headers: Headers,
+}
+
 /// The headers of a record, decoded one by one as they are iterated.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Headers {
@@ -84,7 +95,11 @@ impl Headers {
 
     /// The value of the last header with this key. `None` if there is none, or it has no value.
     #[must_use]
+    #[inline]
     pub fn get(&self, key: &str) -> Option<Bytes> {
+        if self.is_empty() {
+            return None;
+        }
         self.exact().filter(|(name, _)| name == key).last()?.1
     }
 
@@ -252,21 +267,46 @@ impl Records {
         let Some((layout, timestamp_ms)) = self.next_layout()? else {
             return Ok(None);
         };
+        let headers = self.headers_of(&layout);
         let record = Record {
             offset: self.offset_at(layout.offset_delta),
             timestamp_ms,
             key: layout.key.map(|range| self.body.slice(range)),
             value: layout.value.map(|range| self.body.slice(range)),
-            headers: Headers {
-                bytes: if layout.header_count == 0 {
-                    Bytes::new()
-                } else {
-                    self.body.slice(layout.headers)
-                },
-                count: layout.header_count,
-            },
+            headers,
         };
         Ok(Some(record))
+    }
+
+    /// The key of the next record. This is cheaper than iterating, which counts two references to
+    /// the batch for each record.
+    ///
+    /// # Errors
+    /// The record is malformed. Stop reading the batch then.
+    #[inline]
+    pub fn next_key(&mut self) -> Result<Option<RecordKey<'_>>, Error> {
+        if self.ended {
+            return Ok(None);
+        }
+        let Some((layout, timestamp_ms)) = self.next_layout()? else {
+            return Ok(None);
+        };
+        Ok(Some(RecordKey {
+            timestamp_ms,
+            headers: self.headers_of(&layout),
+            key: layout.key.map(|range| &self.body[range]),
+        }))
+    }
+
+    #[inline]
+    fn headers_of(&self, layout: &Layout) -> Headers {
+        if layout.header_count == 0 {
+            return Headers::default();
+        }
+        Headers {
+            bytes: self.body.slice(layout.headers.clone()),
+            count: layout.header_count,
+        }
     }
 
     #[inline]

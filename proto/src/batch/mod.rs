@@ -49,7 +49,7 @@ pub use header::{
     BatchHeader, HEADER_BYTES, LENGTH_PREFIX_BYTES, NO_LEADER_EPOCH, ProducerStamp, TimestampType,
     empty, split_first,
 };
-pub use iterate::{BadBatch, Headers, Record, Records};
+pub use iterate::{BadBatch, Headers, Record, RecordKey, Records};
 pub use normalize::normalize;
 pub use patch::{set_log_append_time, set_position, set_producer, set_transactional};
 pub use placeholder::placeholder;

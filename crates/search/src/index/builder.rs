@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use highwater_filter::key_hash;
-use highwater_proto::batch::{Record, Records};
+use highwater_proto::batch::{RecordKey, Records};
 use highwater_schema::Part;
 use highwater_storage::{Frame, FrameKind};
 
@@ -98,31 +98,39 @@ impl Builder {
     }
 
     fn add_batch(&mut self, frame: &Frame, schemas: &dyn SchemaSource) -> Result<(), StaleSchemas> {
-        let Ok(records) = Records::open(frame.payload.clone(), self.max_decompressed_bytes) else {
+        let opened = Records::open(frame.payload.clone(), self.max_decompressed_bytes);
+        let Ok(mut records) = opened else {
             self.mark_unknown();
             return Ok(());
         };
-        for record in records {
-            match record {
-                Ok(record) => self.add_record(&record, schemas)?,
-                Err(_) => self.mark_unknown(),
+        loop {
+            match records.next_key() {
+                Ok(Some(record)) => self.add_record(&record, schemas)?,
+                Ok(None) => return Ok(()),
+                Err(_) => {
+                    self.mark_unknown();
+                    return Ok(());
+                }
             }
         }
-        Ok(())
     }
 
     fn add_record(
         &mut self,
-        record: &Record,
+        record: &RecordKey<'_>,
         schemas: &dyn SchemaSource,
     ) -> Result<(), StaleSchemas> {
         self.block.min_timestamp_ms = self.block.min_timestamp_ms.min(record.timestamp_ms);
         self.block.max_timestamp_ms = self.block.max_timestamp_ms.max(record.timestamp_ms);
-        let Some(key) = &record.key else {
+        let Some(key) = record.key else {
             return Ok(());
         };
         self.block_hashes.push(key_hash(key));
-        match self.decoder.decode(record, Part::Key, schemas)? {
+        let headers = &record.headers;
+        match self
+            .decoder
+            .decode(Some(key), headers, Part::Key, schemas)?
+        {
             Decoded::Plain => {}
             Decoded::Json(json) => self.block_hashes.push(key_hash(json.as_bytes())),
             Decoded::Failed(_) => self.block_hashes.push(UNDECODED_KEYS),
