@@ -555,169 +555,6 @@ impl AccessVerdict {
         }
     }
 }
-/// Asks for an erasure. Without topics and keys, only the bytes of records that are already deleted,
-/// trimmed or compacted are erased, which needs the permission to alter the cluster.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct EraseRequest {
-    /// The topics. The caller must be allowed to delete each.
-    #[prost(message, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<TopicToErase>,
-    /// The keys as they are stored, at most 50,000. Only their digests are kept.
-    #[prost(bytes = "bytes", repeated, tag = "2")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Drop the older restore points instead of waiting until they expire. Needs the permission to
-    /// alter the cluster.
-    #[prost(bool, tag = "3")]
-    pub drop_backups: bool,
-    /// Only check the permissions and the topics. `keys` and `end_offsets` are ignored.
-    #[prost(bool, tag = "4")]
-    pub validate_only: bool,
-    /// `topics` are meant to be all topics. So a deleted topic that is restored while the erasure is
-    /// pending is included too. The caller must be allowed to delete every topic.
-    #[prost(bool, tag = "5")]
-    pub all_topics: bool,
-}
-/// A topic of an erasure.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TopicToErase {
-    /// Its name.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// If present, the topic must have this id.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub topic_id: ::prost::bytes::Bytes,
-    /// For each partition in order, the offset below which records are erased. Use the latest offset
-    /// of `ListOffsets` with uncommitted isolation.
-    #[prost(uint64, repeated, tag = "3")]
-    pub end_offsets: ::prost::alloc::vec::Vec<u64>,
-    /// Erase from it even if it has the config `owner`.
-    #[prost(bool, tag = "4")]
-    pub override_owner: bool,
-}
-/// The erasure has begun.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EraseResponse {
-    /// Its id; 0 if the request was only validated.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-}
-/// Asks for erasures.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeErasuresRequest {}
-/// All pending erasures and the newest complete ones, by id.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeErasuresResponse {
-    /// The erasures.
-    #[prost(message, repeated, tag = "1")]
-    pub erasures: ::prost::alloc::vec::Vec<ErasureStatus>,
-}
-/// An erasure.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ErasureStatus {
-    /// Its id.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// When it was requested, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "2")]
-    pub requested_ms: i64,
-    /// When it was completed.
-    #[prost(int64, optional, tag = "3")]
-    pub completed_ms: ::core::option::Option<i64>,
-    /// The names of its topics.
-    #[prost(string, repeated, tag = "4")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The number of its keys.
-    #[prost(uint64, tag = "5")]
-    pub key_count: u64,
-    /// Its current step.
-    #[prost(enumeration = "ErasureStep", tag = "6")]
-    pub step: i32,
-    /// The brokers that have not finished the step.
-    #[prost(uint32, repeated, tag = "7")]
-    pub awaited_broker_ids: ::prost::alloc::vec::Vec<u32>,
-    /// In the backups step: how many older restore points are still kept.
-    #[prost(uint64, tag = "8")]
-    pub old_points: u64,
-    /// The bytes that the answering broker has read in this step.
-    #[prost(uint64, tag = "9")]
-    pub read_bytes: u64,
-    /// What the answering broker waits for, for a person.
-    #[prost(string, repeated, tag = "10")]
-    pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Asks to verify an erasure.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VerifyErasureRequest {
-    /// The erasure.
-    #[prost(uint64, tag = "1")]
-    pub id: u64,
-    /// Read object storage instead of the broker's replicas.
-    #[prost(bool, tag = "2")]
-    pub in_bucket: bool,
-    /// Where to continue; empty: at the beginning.
-    #[prost(string, tag = "3")]
-    pub position: ::prost::alloc::string::String,
-}
-/// What one call has read.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VerifyErasureResponse {
-    /// Bytes.
-    #[prost(uint64, tag = "1")]
-    pub bytes: u64,
-    /// Records.
-    #[prost(uint64, tag = "2")]
-    pub records: u64,
-    /// The records among them that should be erased.
-    #[prost(uint64, tag = "3")]
-    pub matches: u64,
-    /// The partition or the object of the first match, for a person.
-    #[prost(string, optional, tag = "4")]
-    pub first_match: ::core::option::Option<::prost::alloc::string::String>,
-    /// Where to continue; empty: all is read.
-    #[prost(string, tag = "5")]
-    pub position: ::prost::alloc::string::String,
-}
-/// What an erasure is doing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum ErasureStep {
-    /// Not known to this client.
-    Unspecified = 0,
-    /// The brokers rewrite their segments and chunks.
-    Rewrite = 1,
-    /// The brokers read their logs again, and purge their disks.
-    Confirm = 2,
-    /// Older restore points and objects have yet to leave the bucket.
-    Backups = 3,
-    /// Nothing is left.
-    Complete = 4,
-}
-impl ErasureStep {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ERASURE_STEP_UNSPECIFIED",
-            Self::Rewrite => "ERASURE_STEP_REWRITE",
-            Self::Confirm => "ERASURE_STEP_CONFIRM",
-            Self::Backups => "ERASURE_STEP_BACKUPS",
-            Self::Complete => "ERASURE_STEP_COMPLETE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ERASURE_STEP_UNSPECIFIED" => Some(Self::Unspecified),
-            "ERASURE_STEP_REWRITE" => Some(Self::Rewrite),
-            "ERASURE_STEP_CONFIRM" => Some(Self::Confirm),
-            "ERASURE_STEP_BACKUPS" => Some(Self::Backups),
-            "ERASURE_STEP_COMPLETE" => Some(Self::Complete),
-            _ => None,
-        }
-    }
-}
 /// Names a partition. At least one of `topic` and `topic_id` must be given; if both are, they must
 /// name the same topic. The id is the safe form: it never matches a topic that was deleted and
 /// created again under the same name.
@@ -2054,6 +1891,186 @@ pub mod groups_service_server {
     pub const SERVICE_NAME: &str = "highwater.v1.GroupsService";
     impl<T> tonic::server::NamedService for GroupsServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Asks for an erasure. Without topics and keys, only the bytes of records that are already deleted,
+/// trimmed or compacted are erased, which needs the permission to alter the cluster.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EraseRequest {
+    /// The topics. The caller must be allowed to delete each.
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<TopicToErase>,
+    /// The keys as they are stored, at most 50,000. Only their digests are kept.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Drop the older restore points instead of waiting until they expire. Needs the permission to
+    /// alter the cluster.
+    #[prost(bool, tag = "3")]
+    pub drop_backups: bool,
+    /// Only check the permissions and the topics. `keys` and `end_offsets` are ignored.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// `topics` are meant to be all topics. So a deleted topic that is restored while the erasure is
+    /// pending is included too. The caller must be allowed to delete every topic.
+    #[prost(bool, tag = "5")]
+    pub all_topics: bool,
+}
+/// A topic of an erasure.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicToErase {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// If present, the topic must have this id.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// For each partition in order, the offset below which records are erased. Use the latest offset
+    /// of `ListOffsets` with uncommitted isolation.
+    #[prost(uint64, repeated, tag = "3")]
+    pub end_offsets: ::prost::alloc::vec::Vec<u64>,
+    /// Erase from it even if it has the config `owner`.
+    #[prost(bool, tag = "4")]
+    pub override_owner: bool,
+}
+/// The erasure has begun.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EraseResponse {
+    /// Its id; 0 if the request was only validated.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+/// Asks for the topics that have failed records of others.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListCompanionTopicsRequest {
+    /// The source topics. The caller must be allowed to delete each.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// The companions that one broker knows of.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListCompanionTopicsResponse {
+    /// The dead-letter topics of share groups, and the late, dead and retry topics of streams apps.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The groups that other brokers coordinate. Ask those brokers too.
+    #[prost(message, repeated, tag = "2")]
+    pub elsewhere: ::prost::alloc::vec::Vec<ElsewhereCoordinated>,
+}
+/// Asks for erasures.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeErasuresRequest {}
+/// All pending erasures and the newest complete ones, by id.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeErasuresResponse {
+    /// The erasures.
+    #[prost(message, repeated, tag = "1")]
+    pub erasures: ::prost::alloc::vec::Vec<ErasureStatus>,
+}
+/// An erasure.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ErasureStatus {
+    /// Its id.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// When it was requested, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "2")]
+    pub requested_ms: i64,
+    /// When it was completed.
+    #[prost(int64, optional, tag = "3")]
+    pub completed_ms: ::core::option::Option<i64>,
+    /// The names of its topics.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The number of its keys.
+    #[prost(uint64, tag = "5")]
+    pub key_count: u64,
+    /// Its current step.
+    #[prost(enumeration = "ErasureStep", tag = "6")]
+    pub step: i32,
+    /// The brokers that have not finished the step.
+    #[prost(uint32, repeated, tag = "7")]
+    pub awaited_broker_ids: ::prost::alloc::vec::Vec<u32>,
+    /// In the backups step: how many older restore points are still kept.
+    #[prost(uint64, tag = "8")]
+    pub old_points: u64,
+    /// The bytes that the answering broker has read in this step.
+    #[prost(uint64, tag = "9")]
+    pub read_bytes: u64,
+    /// What the answering broker waits for, for a person.
+    #[prost(string, repeated, tag = "10")]
+    pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Asks to verify an erasure.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyErasureRequest {
+    /// The erasure.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// Read object storage instead of the broker's replicas.
+    #[prost(bool, tag = "2")]
+    pub in_bucket: bool,
+    /// Where to continue; empty: at the beginning.
+    #[prost(string, tag = "3")]
+    pub position: ::prost::alloc::string::String,
+}
+/// What one call has read.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyErasureResponse {
+    /// Bytes.
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+    /// Records.
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    /// The records among them that should be erased.
+    #[prost(uint64, tag = "3")]
+    pub matches: u64,
+    /// The partition or the object of the first match, for a person.
+    #[prost(string, optional, tag = "4")]
+    pub first_match: ::core::option::Option<::prost::alloc::string::String>,
+    /// Where to continue; empty: all is read.
+    #[prost(string, tag = "5")]
+    pub position: ::prost::alloc::string::String,
+}
+/// What an erasure is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ErasureStep {
+    /// Not known to this client.
+    Unspecified = 0,
+    /// The brokers rewrite their segments and chunks.
+    Rewrite = 1,
+    /// The brokers read their logs again, and purge their disks.
+    Confirm = 2,
+    /// Older restore points and objects have yet to leave the bucket.
+    Backups = 3,
+    /// Nothing is left.
+    Complete = 4,
+}
+impl ErasureStep {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ERASURE_STEP_UNSPECIFIED",
+            Self::Rewrite => "ERASURE_STEP_REWRITE",
+            Self::Confirm => "ERASURE_STEP_CONFIRM",
+            Self::Backups => "ERASURE_STEP_BACKUPS",
+            Self::Complete => "ERASURE_STEP_COMPLETE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ERASURE_STEP_UNSPECIFIED" => Some(Self::Unspecified),
+            "ERASURE_STEP_REWRITE" => Some(Self::Rewrite),
+            "ERASURE_STEP_CONFIRM" => Some(Self::Confirm),
+            "ERASURE_STEP_BACKUPS" => Some(Self::Backups),
+            "ERASURE_STEP_COMPLETE" => Some(Self::Complete),
+            _ => None,
+        }
     }
 }
 /// Joins a share group, stays in it, or leaves it.

@@ -273,6 +273,8 @@ pub mod erasure_service {
     use crate::rpc;
     pub static ERASE: rpc::Unary<super::EraseRequest, super::EraseResponse> =
         rpc::Unary::new("/highwater.v1.ErasureService/Erase");
+    pub static LIST_COMPANION_TOPICS: rpc::Unary<super::ListCompanionTopicsRequest, super::ListCompanionTopicsResponse> =
+        rpc::Unary::new("/highwater.v1.ErasureService/ListCompanionTopics");
     pub static DESCRIBE_ERASURES: rpc::Unary<super::DescribeErasuresRequest, super::DescribeErasuresResponse> =
         rpc::Unary::new("/highwater.v1.ErasureService/DescribeErasures");
     pub static VERIFY_ERASURE: rpc::Unary<super::VerifyErasureRequest, super::VerifyErasureResponse> =
@@ -295,6 +297,12 @@ pub mod erasure_service_client {
             request: impl tonic::IntoRequest<super::EraseRequest>,
         ) -> rpc::Call<'_, super::EraseResponse> {
             self.0.unary(&super::erasure_service::ERASE, request.into_request())
+        }
+        pub fn list_companion_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListCompanionTopicsRequest>,
+        ) -> rpc::Call<'_, super::ListCompanionTopicsResponse> {
+            self.0.unary(&super::erasure_service::LIST_COMPANION_TOPICS, request.into_request())
         }
         pub fn describe_erasures(
             &mut self,

@@ -1,12 +1,14 @@
 //! Erasing keys from topics.
 
+use std::collections::BTreeSet;
+
 use highwater_proto::description::{ErasureCheck, ErasureStatus};
-use highwater_proto::{boxed, v1};
+use highwater_proto::{CollectTree as _, boxed, v1};
 
 use super::{Admin, decode};
 use crate::Error;
 use crate::cluster::Repeat;
-use crate::rpc::Route;
+use crate::rpc::{self, Route};
 
 impl Admin {
     /// Begins an erasure, and returns its id. Returns 0 if the request is only validated.
@@ -22,6 +24,23 @@ impl Admin {
             Repeat::Unsafe
         };
         Ok(self.call(Route::Any(repeat), &request).await?.id)
+    }
+
+    /// The topics into which queues and streams apps put failed records of the `sources`, also
+    /// if the user may not see their groups.
+    ///
+    /// # Errors
+    /// `TOPIC_AUTHORIZATION_FAILED` unless the user may erase from the sources and from all these
+    /// topics; a coordinator cannot be reached.
+    #[boxed]
+    pub async fn companion_topics(&self, sources: &[String]) -> Result<BTreeSet<String>, Error> {
+        let listed = self.cluster.ask_all_coordinators(|line| async move {
+            let topics = sources.to_vec();
+            let request = v1::ListCompanionTopicsRequest { topics };
+            let answer = rpc::send(line, self.cluster.request(request)).await?;
+            Ok(answer.map(|answer| (answer.topics, answer.elsewhere)))
+        });
+        Ok(listed.await?.into_iter().collect_tree())
     }
 
     /// The erasures that the user may see, as `broker` knows them, or any broker.

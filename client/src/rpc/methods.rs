@@ -115,6 +115,7 @@ methods! {
     #[cfg(feature = "tools")]
     erasure_service {
         ERASE(EraseRequest) -> EraseResponse;
+        LIST_COMPANION_TOPICS(ListCompanionTopicsRequest) -> ListCompanionTopicsResponse;
         DESCRIBE_ERASURES(DescribeErasuresRequest) -> DescribeErasuresResponse;
         VERIFY_ERASURE(VerifyErasureRequest) -> VerifyErasureResponse;
     }

@@ -7,7 +7,7 @@ use highwater_net::metrics::Metrics;
 use highwater_operations::{ClusterMetadata, PartitionMetadata, TopicMetadata};
 use highwater_proto::description::BrokerDescription;
 use highwater_proto::wire::Wire;
-use highwater_proto::{ApiError, BrokerId, TopicId, batch, v1};
+use highwater_proto::{ApiError, BrokerId, PartitionIndex, TopicId, batch, v1};
 use uuid::Uuid;
 
 /// What fits a produce message by default. Producers size their batches by a topic's limit.
@@ -54,6 +54,17 @@ pub(super) fn record(record: batch::Record) -> v1::Record {
         timestamp_ms: Some(record.timestamp_ms),
         offset: record.offset.0,
     }
+}
+
+/// The coordinators that other brokers lead, each with its broker if that is known.
+pub(super) fn elsewhere(
+    coordinators: &[(PartitionIndex, Option<u32>)],
+) -> Vec<v1::ElsewhereCoordinated> {
+    let encode = |&(index, broker_id): &(PartitionIndex, Option<u32>)| v1::ElsewhereCoordinated {
+        coordinator: index.0,
+        broker_id,
+    };
+    coordinators.iter().map(encode).collect()
 }
 
 pub(super) fn cluster_metadata(cluster: ClusterMetadata) -> v1::ClusterMetadata {

@@ -14,7 +14,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::decode::{caller, partition, partitions, topic_id};
-use super::encode::item_error;
+use super::encode::{self, item_error};
 
 /// The message sent to each connection that shares its member id with another one.
 const SHARED_ID: &str = "another connection uses this member id, so both read the same partitions \
@@ -260,18 +260,13 @@ impl Groups {
         request: Request<v1::ListGroupsRequest>,
     ) -> Result<Response<v1::ListGroupsResponse>, Status> {
         let list = self.groups.list(&caller(&request)?).await?;
-        let elsewhere = list.elsewhere.into_iter();
-        let elsewhere = elsewhere.map(|(index, broker_id)| v1::ElsewhereCoordinated {
-            coordinator: index.0,
-            broker_id,
-        });
         let groups = list.groups.into_iter();
         Ok(Response::new(v1::ListGroupsResponse {
             groups: groups
                 .map(|group| ops::group_summary(group).encode())
                 .collect(),
             broker_id: self.groups.coordinators.partitions.me().0,
-            elsewhere: elsewhere.collect(),
+            elsewhere: encode::elsewhere(&list.elsewhere),
         }))
     }
 

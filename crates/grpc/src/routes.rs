@@ -154,8 +154,9 @@ pub fn routes(operations: &Operations, stop: &CancellationToken) -> Methods {
             ALTER_SCHEMA_SETTINGS: alter_schema_settings,
             FINISH_SCHEMA_IMPORT: finish_schema_import,
         }
-        erasure_service for Erasures(operations.erasures.clone()) => {
+        erasure_service for Erasures::new(operations) => {
             ERASE: erase,
+            LIST_COMPANION_TOPICS: list_companion_topics,
             DESCRIBE_ERASURES: describe_erasures,
             VERIFY_ERASURE: verify_erasure,
         }

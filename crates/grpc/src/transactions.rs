@@ -16,7 +16,7 @@ use v1::transaction_owner::Owner as WireOwner;
 
 use super::decode::{caller, invalid, partition};
 use super::groups::offset_to_commit;
-use super::produce;
+use super::{encode, produce};
 
 /// The transactions service.
 pub(crate) struct Transactions(pub(crate) ops::Transactions);
@@ -91,19 +91,12 @@ impl Transactions {
             .transactions
             .iter()
             .filter(|(_, one)| !request.open_only || one.phase.is_unfinished());
-        let elsewhere = list
-            .elsewhere
-            .iter()
-            .map(|&(index, broker_id)| v1::ElsewhereCoordinated {
-                coordinator: index.0,
-                broker_id,
-            });
         Ok(Response::new(v1::ListTransactionsResponse {
             transactions: wanted
                 .map(|(owner, one)| self.0.description(&caller, owner, one).encode())
                 .collect(),
             broker_id: self.0.appender.config.broker_id,
-            elsewhere: elsewhere.collect(),
+            elsewhere: encode::elsewhere(&list.elsewhere),
         }))
     }
 

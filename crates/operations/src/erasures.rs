@@ -155,14 +155,16 @@ fn authorize(caller: &Caller, request: &v1::EraseRequest) -> Result<(), ApiError
     Ok(())
 }
 
+/// Whether the caller can find a topic that it has not named, and may erase from that topic.
+pub(crate) fn may_erase_from(caller: &Caller, topic: &str) -> bool {
+    caller.can(Permission::Describe, Resource::Topic(topic))
+        && caller.can(Permission::Delete, Resource::Topic(topic))
+}
+
 /// The error names no topic, because the caller may not be allowed to know of it.
 fn authorize_all_topics(caller: &Caller, image: &ClusterImage) -> Result<(), ApiError> {
-    let is_allowed = |name| {
-        caller.can(Permission::Describe, Resource::Topic(name))
-            && caller.can(Permission::Delete, Resource::Topic(name))
-    };
     let mut topics = image.client_topics().filter(|it| it.name != SCHEMAS_TOPIC);
-    if topics.all(|topic| is_allowed(&topic.name)) {
+    if topics.all(|topic| may_erase_from(caller, &topic.name)) {
         return Ok(());
     }
     let problem = "you may not describe and delete every topic: name the topics to erase from";

@@ -8,6 +8,7 @@ mod administration;
 mod all_commits;
 mod classic;
 mod committed_offsets;
+mod companions;
 mod configs;
 mod connections;
 mod description;
@@ -24,6 +25,7 @@ use std::time::Duration;
 
 pub use all_commits::CommitSource;
 pub use committed_offsets::FetchedOffsets;
+pub use companions::CompanionTopics;
 use connections::MemberConnections;
 pub use description::group_summary;
 use highwater_cluster::api_error;

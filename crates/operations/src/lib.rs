@@ -62,9 +62,9 @@ pub use erasures::Erasures;
 pub use findings::partition_findings;
 pub(crate) use findings::{crash_loop, disk_stalled};
 pub use groups::{
-    Asker, CommitSource, DeletedQueues, DescribedQueue, FetchedOffsets, Groups, Heartbeat,
-    OFFSETS_TOPIC, OffsetChange, OffsetToCommit, ShareDialect, ShareHeartbeat, ShareMembership,
-    Stability, Stage, TaskReport, client_host, group_summary, is_about_regex,
+    Asker, CommitSource, CompanionTopics, DeletedQueues, DescribedQueue, FetchedOffsets, Groups,
+    Heartbeat, OFFSETS_TOPIC, OffsetChange, OffsetToCommit, ShareDialect, ShareHeartbeat,
+    ShareMembership, Stability, Stage, TaskReport, client_host, group_summary, is_about_regex,
 };
 pub use highwater_backup::{Position, Root};
 pub use highwater_controller::{

@@ -45,8 +45,8 @@ def readings(content: bytes) -> Iterator[bytes]:
 def files_with(folder: Path, *texts: str) -> list[Path]:
     """Of all data directories, the brokers' own logs and the bucket."""
     found = []
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError, IsADirectoryError):
+    for path in filter(Path.is_file, folder.rglob("*")):
+        with suppress(FileNotFoundError):
             parts = readings(path.read_bytes())
             if any(text.encode() in part for part in parts for text in texts):
                 found.append(path)
@@ -244,6 +244,38 @@ def test_keys_with_schemas_compacted_topics_and_dead_letters_are_covered(tmp_pat
         assert files_with(tmp_path, KEY, SECRET) == []
         assert broker.cli("consume users -e") == "kept\n"
         assert broker.cli("queue work mail jobs -e -- cat") == "next"
+
+
+def test_the_dead_letters_of_a_hidden_group_are_erased_or_the_erasure_is_refused(
+    tmp_path: Path,
+) -> None:
+    password = tmp_path / "password"
+    password.write_text("a long enough password")
+    with Highwater(tmp_path) as broker:
+        broker.cli("topic create jobs -p 1")
+        broker.cli("topic create failed -p 1 -c errors.deadletterqueue.group.enable=true")
+        broker.cli("group alter mail -c errors.deadletterqueue.topic.name=failed")
+        broker.cli("group alter mail -c share.delivery.count.limit=2")
+        broker.cli("produce jobs --format json", json.dumps({"key": KEY, "value": SECRET}))
+        broker.attempt("queue work mail jobs -e -- false")
+        wait_for("the dead letter", lambda: SECRET in broker.cli("consume failed -e"))
+        broker.cli(f"user create admin --admin --new-password-file {password}")
+        for user in ["blind", "reader", "clerk"]:
+            broker.cli(f"user create {user} --new-password-file {password}")
+            broker.cli(f"grant {user} read,delete,describe-configs topic jobs")
+        broker.cli("grant reader read topic failed")
+        broker.cli("grant clerk read,delete,describe-configs topic failed")
+        broker.stop(1)
+        broker.configure(1, {"auth.methods": "scram"})
+        broker.start(1)
+
+        erase = f"erase jobs --key {KEY} --wait --password-file {password} --user"
+        for user, cause in [("blind", "a topic that you may not see"), ("reader", "topic failed")]:
+            refused = broker.attempt(f"{erase} {user}")
+            assert refused.returncode == 1
+            assert cause in refused.stderr
+        assert broker.cli_json(f"{erase} clerk")["topics"] == ["failed", "jobs"]
+        assert files_with(tmp_path, KEY, SECRET) == []
 
 
 def test_a_user_who_cannot_see_all_the_records_is_refused(tmp_path: Path) -> None:

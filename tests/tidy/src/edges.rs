@@ -75,6 +75,7 @@ const CRATE_EDGES: &[(&str, &[&str])] = &[
             "highwater-registry",
             "highwater-schema",
             "highwater-search",
+            "highwater-streams-plan",
             "highwater-topic",
             "highwater-partition",
             "highwater-controller",

@@ -87,6 +87,10 @@ pub const METHODS: &[(&str, Access)] = &[
     ),
     ("/highwater.v1.ErasureService/DescribeErasures", Filtered),
     ("/highwater.v1.ErasureService/Erase", Topic(Delete)),
+    (
+        "/highwater.v1.ErasureService/ListCompanionTopics",
+        Topic(Delete),
+    ),
     ("/highwater.v1.ErasureService/VerifyErasure", Filtered),
     ("/highwater.v1.FetchService/Fetch", Topic(Read)),
     ("/highwater.v1.FetchService/Subscribe", Topic(Read)),

@@ -91,7 +91,10 @@ impl Groups {
         Ok(list)
     }
 
-    async fn groups_at(&self, place: &LocalCoordinator) -> Result<Vec<GroupSummary>, ApiError> {
+    pub(super) async fn groups_at(
+        &self,
+        place: &LocalCoordinator,
+    ) -> Result<Vec<GroupSummary>, ApiError> {
         self.coordinators.confirm_leadership(place).await?;
         match self.coordinators.ask(place, Command::List, 0).await? {
             coordinator::Response::Groups(groups) => Ok(groups),

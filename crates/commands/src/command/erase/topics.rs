@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use highwater_client::{Admin, Error, GroupKind, GroupSummary, TopicId, TopicSummary};
+use highwater_client::{Admin, TopicId, TopicSummary};
 use highwater_controller::SCHEMAS_TOPIC;
-use highwater_streams_plan::topics as app_topics;
-use highwater_topic::config_keys::group::DEAD_LETTER_TOPIC;
 
 use super::WHAT;
 use crate::context::no_such_topic;
@@ -50,47 +48,18 @@ pub(super) async fn find(
         };
         targets.push(target(topic, ownership));
     }
-    let mut companions = BTreeSet::new();
-    for group in admin.groups().await.map_err(failed)? {
-        let is_app = all.contains_key(&app_topics::plan(&group.id));
-        let found = companions_by(admin, &group, is_app, &names).await;
-        companions.extend(found.map_err(failed)?);
-    }
+    let sources = Vec::from_iter(names.iter().cloned());
+    let companions = admin.companion_topics(&sources).await.map_err(failed)?;
     // These hold copies and no state, so changing them cannot harm their app.
     let overridden = Ownership {
         override_owner: true,
     };
-    let existing = companions
-        .difference(&names)
-        .filter_map(|name| all.get(name));
-    targets.extend(existing.map(|topic| target(topic, overridden)));
-    Ok(targets)
-}
-
-/// The names of the topics into which a group may have put records of the `sources`.
-async fn companions_by(
-    admin: &Admin,
-    group: &GroupSummary,
-    is_app: bool,
-    sources: &BTreeSet<String>,
-) -> Result<Vec<String>, Error> {
-    let id = &group.id;
-    let mut names = Vec::new();
-    if group.kind == GroupKind::Share {
-        let queues = admin.describe_queues(id).await?;
-        if queues.iter().any(|queue| sources.contains(&queue.topic)) {
-            let configs = admin.group_configs(id).await?.into_iter();
-            let topics = configs.filter(|config| config.name == DEAD_LETTER_TOPIC);
-            names.extend(topics.map(|config| config.value));
-        }
-    } else if is_app {
-        for partition in admin.committed_offsets(id).await?.keys() {
-            if sources.contains(&*partition.topic) {
-                names.push(app_topics::late(id));
-                names.push(app_topics::dead(id));
-                names.push(app_topics::retry(id, &partition.topic));
-            }
-        }
+    for name in companions.difference(&names) {
+        let Some(topic) = all.get(name) else {
+            let why = format!("topic \"{name}\" for failed records has just been created");
+            return Err(Failure::new(WHAT, why).remedy("run the command again"));
+        };
+        targets.push(target(topic, overridden));
     }
-    Ok(names)
+    Ok(targets)
 }
