@@ -12,12 +12,13 @@ import { after, before, test } from "node:test";
 import { basic, Cluster, OPENAPI, until } from "./cluster.js";
 
 const [OK, REFUSED, NOT_FOUND] = [200, 403, 404];
+const RULE = { principal: "guest", operation: "read", resource: "topic", name: "t", dry_run: true };
 /** A list that succeeds, and leaves out what the user may not see. */
 const EMPTY = "empty";
 
 /**
  * What a user without rights gets, one who may read the topic and the group, and an administrator.
- * Changes are dry runs, so that the rows do not depend on each other.
+ * Changes are dry runs, or are undone by a later row.
  */
 const MATRIX = {
   "GET /session": [OK, OK, OK],
@@ -32,6 +33,8 @@ const MATRIX = {
   "GET /topics/{topic}/explain": [REFUSED, REFUSED, OK],
   "POST /topics/{topic}/partitions": [REFUSED, REFUSED, OK, { partitions: 9, dry_run: true }],
   "POST /topics/{topic}/trim": [REFUSED, REFUSED, OK, { before: "start" }],
+  // This cluster has no bucket.
+  "POST /topics/{topic}/restore": [REFUSED, REFUSED, 409, { dry_run: true }],
   "POST /topics/{topic}/records": [REFUSED, REFUSED, OK, { value: "more" }],
   "GET /topics/{topic}/records": [REFUSED, OK, OK],
   "GET /topics/{topic}/tail": [REFUSED, OK, OK],
@@ -45,13 +48,18 @@ const MATRIX = {
   "GET /groups/{group}/configs": [REFUSED, REFUSED, OK],
   "GET /groups/{group}/explain": [REFUSED, REFUSED, OK],
   "POST /groups/{group}/seek": [REFUSED, OK, OK, { to: "start" }],
+  "DELETE /groups/{group}/topics/{topic}?dry_run": [REFUSED, OK, OK],
   "GET /cluster": [REFUSED, REFUSED, OK],
   "GET /cluster/health": [REFUSED, REFUSED, OK],
   "GET /cluster/brokers": [REFUSED, REFUSED, OK],
   "GET /cluster/config": [REFUSED, REFUSED, OK],
+  "PATCH /cluster/config": [REFUSED, REFUSED, OK, { config: { "log.level": "info" } }],
+  "DELETE /cluster/config/{key}": [REFUSED, REFUSED, OK],
   "GET /cluster/slowlog": [REFUSED, REFUSED, OK],
   "GET /cluster/clients": [REFUSED, REFUSED, OK],
   "GET /cluster/moves": [REFUSED, REFUSED, OK],
+  "PUT /cluster/moves/{topic}/{partition}": [REFUSED, REFUSED, OK, { to: "1,2,3", dry_run: true }],
+  "DELETE /cluster/moves/{topic}/{partition}": [REFUSED, REFUSED, 409],
   "GET /remote": [REFUSED, REFUSED, OK],
   "GET /transactions": [EMPTY, EMPTY, EMPTY],
   "GET /transactions/{owner}": [REFUSED, REFUSED, NOT_FOUND],
@@ -64,10 +72,24 @@ const MATRIX = {
   "GET /schemas/{subject}": [REFUSED, OK, OK],
   "GET /schemas/{subject}/diff?from=1": [REFUSED, OK, OK],
   "GET /users": [REFUSED, REFUSED, OK],
+  "POST /users": [REFUSED, REFUSED, OK, { user: "guest" }],
+  "POST /users/{user}/password": [REFUSED, REFUSED, OK],
+  "POST /users/{user}/rotate": [REFUSED, REFUSED, OK],
+  "POST /users/{user}/block": [REFUSED, REFUSED, OK],
+  "POST /users/{user}/unblock": [REFUSED, REFUSED, OK],
+  "POST /users/{user}/promote": [REFUSED, REFUSED, OK],
+  "POST /users/{user}/demote": [REFUSED, REFUSED, OK],
+  "DELETE /users/{user}": [REFUSED, REFUSED, OK],
   "GET /rules": [REFUSED, REFUSED, OK],
+  "POST /rules": [REFUSED, REFUSED, OK, RULE],
+  "DELETE /rules": [REFUSED, REFUSED, OK, RULE],
   "GET /rules/explain?principal=admin&operation=read&resource=topic&name=t": [REFUSED, REFUSED, OK],
   "GET /quotas": [REFUSED, REFUSED, OK],
+  "PATCH /quotas": [REFUSED, REFUSED, OK, { user: "guest", requests: 5 }],
+  "DELETE /quotas?user=guest": [REFUSED, REFUSED, OK],
 };
+const SEGMENTS = { key: "log.level", partition: "0", user: "guest" };
+const requestOf = (row) => row.replaceAll(/{(\w+)}/g, (_, name) => SEGMENTS[name] ?? "secret");
 
 let cluster;
 const createUser = (name) =>
@@ -101,7 +123,7 @@ test("every route has a row in the matrix", () => {
 test("each user gets what the matrix says", async () => {
   const [found, expected] = [{}, {}];
   for (const [row, [stranger, reader, admin, body]] of Object.entries(MATRIX)) {
-    const request = row.replace(/{\w+}/, "secret");
+    const request = requestOf(row);
     expected[row] = [row === "GET /session" ? OK : 401, stranger, reader, admin];
     found[row] = [];
     for (const [column, user] of [false, "nobody", "reader", "admin"].entries()) {
@@ -402,6 +424,27 @@ test("the token of a session changes no user over gRPC, and reads no keys", asyn
     const [headers] = await once(call, "response");
     assert.match(decodeURIComponent(headers["grpc-message"]), /changes no user/);
   }
+});
+
+test("neither a session token nor a read-only port changes a user", async () => {
+  const { token } = await cluster.api("POST /session");
+  const headers = { authorization: `Bearer ${token}` };
+  const changes = Object.keys(MATRIX).filter((row) => /^(POST|DELETE) \/users/.test(row));
+  assert.equal(changes.length, 8);
+  for (const row of changes) {
+    const byToken = await cluster.ask(requestOf(row), { headers });
+    assert.deepEqual([byToken.status, byToken.json.no_effect], [REFUSED, true], row);
+    assert.match(byToken.json.message, /session token cannot change users/);
+    const readOnly = await cluster.ask(requestOf(row), { at: 3 });
+    assert.match(readOnly.json.message, /server.web.read_only/);
+  }
+});
+
+test("whoever replaces their own password gets the new one", async () => {
+  await cluster.cli(`user create root --admin --new-password-file ${cluster.passwordFile}`);
+  const { password } = await cluster.api("POST /users/root/password", { user: "root" });
+  await cluster.api("GET /whoami", { headers: { authorization: basic("root", password) } });
+  assert.equal((await cluster.ask("GET /whoami", { user: "root" })).status, 401);
 });
 
 test("a logout spares another token that was made on the same connection", async (t) => {

@@ -2,8 +2,8 @@
 
 import { readFileSync } from "node:fs";
 import { after, before } from "node:test";
-import { launch, openTab } from "./browser.js";
-import { Cluster, until } from "./cluster.js";
+import { launch, openTab, shows } from "./browser.js";
+import { Cluster, PASSWORD, until } from "./cluster.js";
 
 export const MINUTE_MS = 60_000;
 /** 13:00 in Berlin. */
@@ -39,6 +39,16 @@ export const dialog = () => page.getByRole("dialog");
 
 export const press = (name, within = page) =>
   within.getByRole("button", { name, exact: true }).first().click();
+
+export async function logIn(user) {
+  await page.goto(cluster.url("/ui/icon.svg"));
+  await page.evaluate(() => sessionStorage.clear());
+  await page.goto(cluster.url("/"));
+  await page.getByLabel("User").fill(user);
+  await page.getByLabel("Password").fill(PASSWORD);
+  await press("Log in");
+  await shows(page, "Log out");
+}
 
 export async function preview(label, text) {
   await dialog().getByLabel(label).fill(text);

@@ -3,8 +3,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect, shows } from "./browser.js";
-import { PASSWORD } from "./cluster.js";
-import { cluster, page, press, showsTexts, skipSeconds, useConsole, visit } from "./fixture.js";
+import {
+  cluster,
+  logIn,
+  page,
+  press,
+  showsTexts,
+  skipSeconds,
+  useConsole,
+  visit,
+} from "./fixture.js";
 import { openTransaction } from "./transaction.js";
 
 useConsole({ logins: true });
@@ -12,16 +20,6 @@ useConsole({ logins: true });
 async function createUser(name, ...grants) {
   await cluster.cli(`user create ${name} --new-password-file ${cluster.passwordFile}`);
   for (const grant of grants) await cluster.cli(`grant ${name} ${grant}`);
-}
-
-async function logIn(user) {
-  await page.goto(cluster.url("/ui/icon.svg"));
-  await page.evaluate(() => sessionStorage.clear());
-  await page.goto(cluster.url("/"));
-  await page.getByLabel("User").fill(user);
-  await page.getByLabel("Password").fill(PASSWORD);
-  await press("Log in");
-  await shows(page, "Log out");
 }
 
 test("a restricted user lands on the topics, and is told when the session ends", async () => {

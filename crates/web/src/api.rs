@@ -107,6 +107,13 @@ impl Api {
             Action::Work(work) => {
                 let visitor = admit().await?;
                 let serving = Box::pin(self.serve(&visitor, (route, work), request, path, body));
+                if route.changes_users() {
+                    self.check_writable()?;
+                    visitor.check_own_credential()?;
+                    // The change may end the caller's own login. The response must arrive all the
+                    // same, because it has the only copy of a new password.
+                    return serving.await;
+                }
                 return self.during_login(&visitor, route.is_query(), serving).await;
             }
         };
@@ -151,10 +158,8 @@ impl Api {
         is_query: bool,
         serving: impl Future<Output = Result<Answer, Error>>,
     ) -> Result<Answer, Error> {
-        if self.config().read_only && !is_query {
-            let message = "this port changes nothing (server.web.read_only): use highwater";
-            let refusal = Error::new(Reason::PolicyViolation, message);
-            return Err(refusal.with_status(StatusCode::FORBIDDEN));
+        if !is_query {
+            self.check_writable()?;
         }
         let answer = visitor.during_login(serving).await;
         answer.map_err(|error| {
@@ -164,6 +169,15 @@ impl Api {
                 error
             }
         })
+    }
+
+    fn check_writable(&self) -> Result<(), Error> {
+        if !self.config().read_only {
+            return Ok(());
+        }
+        let message = "this port changes nothing (server.web.read_only): use highwater";
+        let refusal = Error::new(Reason::PolicyViolation, message);
+        Err(refusal.with_status(StatusCode::FORBIDDEN))
     }
 
     async fn serve(

@@ -11,13 +11,33 @@ use crate::parameters::Parameters;
 use crate::routes::{Route, placeholder};
 
 /// The parameters that are true or false.
-const FLAGS: [&str; 6] = ["all", "compact", "dry_run", "force", "no_configs", "queue"];
+const FLAGS: &[&str] = &[
+    "admin",
+    "all",
+    "compact",
+    "deny",
+    "dry_run",
+    "force",
+    "literal",
+    "no_configs",
+    "no_password",
+    "queue",
+];
 /// The parameters that select from a list, and that the command does not get.
 const PAGING: [&str; 3] = ["search", "offset", "limit"];
 
 /// The parameters that narrow a change. A command without one takes all, so an empty list must not
 /// become that.
-const NARROWING: [&str; 3] = ["partitions", "topic_id", "topics"];
+const NARROWING: &[&str] = &[
+    "client_id",
+    "host",
+    "ip",
+    "partitions",
+    "topic_id",
+    "topics",
+];
+/// Ends the name of an operand that may be repeated.
+const REPEATED: &str = "...";
 
 /// A command line. A parameter that it does not name becomes the option of the same name.
 #[derive(Debug)]
@@ -62,13 +82,16 @@ impl Command {
         let operands = Vec::from_iter(self.line.split(' ').filter_map(placeholder));
         let fixed = self.line.split(' ').filter(|it| placeholder(it).is_none());
         let mut words = Vec::from_iter(fixed.map(str::to_owned));
-        for name in route.parameters {
+        for name in route.all_parameters() {
             let option = format!("--{}", name.replace('_', "-"));
-            if FLAGS.contains(name) {
+            let is_operand = operands
+                .iter()
+                .any(|it| it.trim_end_matches(REPEATED) == name);
+            if FLAGS.contains(&name) {
                 words.extend(parameters.flag(name)?.then_some(option));
-            } else if !operands.contains(name) && !PAGING.contains(name) {
+            } else if !is_operand && !PAGING.contains(&name) {
                 let values = parameters.texts(name)?;
-                if values.is_empty() && parameters.has(name) && NARROWING.contains(name) {
+                if values.is_empty() && parameters.has(name) && NARROWING.contains(&name) {
                     let problem = format!("`{name}` is empty: name something, or leave it out");
                     return Err(Error::invalid(problem));
                 }
@@ -77,9 +100,12 @@ impl Command {
         }
         words.extend((!operands.is_empty()).then(|| "--".to_owned()));
         for name in operands {
-            match parameters.text(name)? {
-                Some(operand) => words.push(operand),
-                None => break,
+            if let Some(name) = name.strip_suffix(REPEATED) {
+                words.extend(parameters.texts(name)?);
+            } else if let Some(operand) = parameters.text(name)? {
+                words.push(operand);
+            } else {
+                break;
             }
         }
         Ok(words)
@@ -143,6 +169,18 @@ mod tests {
         assert_eq!(
             words("POST", "topics", body).join(" "),
             "topic create --partitions=3 --config=a=1 --config=b=x --dry-run -- t"
+        );
+    }
+
+    #[test]
+    fn a_segment_can_be_an_option_and_an_operand_can_be_repeated() {
+        assert_eq!(
+            words("POST", "topics/t/restore", "").join(" "),
+            "remote restore --no-wait --topic=t"
+        );
+        assert_eq!(
+            words("PATCH", "cluster/config", r#"{"config":{"a":1,"b":"x"}}"#).join(" "),
+            "cluster config set -- a=1 b=x"
         );
     }
 

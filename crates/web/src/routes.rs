@@ -40,6 +40,16 @@ pub(crate) enum Work {
 
 const PAGES: &[&str] = &["search", "offset", "limit"];
 const NONE: &[&str] = &[];
+const RULE: &[&str] = &[
+    "principal",
+    "operation",
+    "resource",
+    "name",
+    "deny",
+    "host",
+    "literal",
+    "dry_run",
+];
 
 const fn route(request: &'static str, parameters: &'static [&str], action: Action) -> Route {
     Route {
@@ -108,6 +118,8 @@ pub(crate) const ROUTES: &[Route] = &[
         &["partitions", "force", "dry_run"], one("topic add-partitions {topic}")),
     route("POST topics/{topic}/trim",
         &["before", "partitions", "dry_run"], run("topic trim {topic}")),
+    route("POST topics/{topic}/restore",
+        &["point", "as", "dry_run"], run("remote restore --no-wait")),
 
     route("GET groups", PAGES, list("group list", "group")),
     route("GET groups/{group}", &["no_configs"], one("group describe {group}")),
@@ -118,14 +130,22 @@ pub(crate) const ROUTES: &[Route] = &[
     route("POST groups/{group}/seek",
         &["to", "topics", "partitions", "queue", "dry_run"],
         run("group seek {group}")).without_controller(),
+    route("DELETE groups/{group}/topics/{topic}",
+        &["partitions", "dry_run"], run("group offset-delete {group} {topic}")),
 
     route("GET cluster", NONE, run("cluster info")),
     route("GET cluster/health", NONE, run("cluster health")),
     route("GET cluster/brokers", NONE, run("cluster brokers")),
     route("GET cluster/config", &["all"], run("cluster config get")),
+    route("PATCH cluster/config", &["config"], run("cluster config set {config...}")),
+    route("DELETE cluster/config/{key}", NONE, run("cluster config unset {key}")),
     route("GET cluster/slowlog", &["last", "count"], run("cluster slowlog")),
     route("GET cluster/clients", PAGES, list("cluster clients", "client_id")),
     route("GET cluster/moves", PAGES, list("cluster moves", "topic")),
+    route("PUT cluster/moves/{topic}/{partition}",
+        &["to", "dry_run"], run("cluster move {topic} {partition}")),
+    route("DELETE cluster/moves/{topic}/{partition}",
+        NONE, run("cluster cancel {topic} {partition}")),
     route("GET remote", NONE, run("remote status")),
 
     route("GET transactions",
@@ -144,12 +164,27 @@ pub(crate) const ROUTES: &[Route] = &[
     route("GET schemas/{subject}/diff", &["from", "to"], run("schema diff {subject}")),
 
     route("GET users", PAGES, list("user list", "name")),
+    route("POST users", &["user", "admin", "no_password"], run("user create {user}")),
+    route("DELETE users/{user}", NONE, run("user delete --yes {user}")),
+    route("POST users/{user}/password", NONE, run("user passwd {user}")),
+    route("POST users/{user}/rotate", &["grace"], run("user rotate {user}")),
+    route("POST users/{user}/block", NONE, run("user block {user}")),
+    route("POST users/{user}/unblock", NONE, run("user unblock {user}")),
+    route("POST users/{user}/promote", NONE, run("user promote {user}")),
+    route("POST users/{user}/demote", NONE, run("user demote {user}")),
+
     route("GET rules",
         &["principal", "search", "offset", "limit"], list("rules list {principal}", "principal")),
+    route("POST rules", RULE, run("grant {principal} {operation} {resource} {name}")),
+    route("DELETE rules", RULE, run("revoke {principal} {operation} {resource} {name}")),
     route("GET rules/explain",
         &["principal", "operation", "resource", "name", "from"],
         run("explain {principal} {operation} {resource} {name}")),
     route("GET quotas", &["user"], run("quota list {user}")),
+    route("PATCH quotas",
+        &["user", "client_id", "ip", "produce", "consume", "requests", "mutations", "connections",
+            "connection_rate"], run("quota set {user}")),
+    route("DELETE quotas", &["user", "client_id", "ip"], run("quota delete {user}")),
 ];
 
 impl Route {
@@ -168,6 +203,17 @@ impl Route {
     pub(crate) fn segments<'a>(&self, path: &'a str) -> Vec<(&'static str, &'a str)> {
         let both = self.parts().1.split('/').zip(path.split('/'));
         Vec::from_iter(both.filter_map(|(own, given)| Some((placeholder(own)?, given))))
+    }
+
+    /// The names in its path, and then those that the query or the body may have.
+    pub(crate) fn all_parameters(&self) -> impl Iterator<Item = &'static str> {
+        let in_path = self.parts().1.split('/').filter_map(placeholder);
+        in_path.chain(self.parameters.iter().copied())
+    }
+
+    /// Whether the request creates, changes or deletes a user.
+    pub(crate) fn changes_users(&self) -> bool {
+        !self.is_query() && self.parts().1.split('/').next() == Some("users")
     }
 
     /// Whether it is a `GET`, which changes nothing.

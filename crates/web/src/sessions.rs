@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use highwater_access::{Login, Method};
 use highwater_auth::Secret;
+use highwater_client::Reason;
 use highwater_net::access::Authorizer;
 use highwater_net::login::{Session, SessionToken, session_expired};
 use highwater_net::{ConnectionInfo, WebClient};
+use http::StatusCode;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use serde_json::json;
@@ -29,10 +31,23 @@ pub(crate) struct Visitor {
     pub(crate) client: WebClient,
     /// Held, because a session that nothing holds is not watched for its end.
     session: Option<Arc<Session>>,
+    has_session_token: bool,
     authorizer: Arc<Authorizer>,
 }
 
 impl Visitor {
+    /// Guards changes of users. Whoever steals a token from a browser must not be able to trade it
+    /// for a password.
+    pub(crate) fn check_own_credential(&self) -> Result<(), Error> {
+        if !self.has_session_token {
+            return Ok(());
+        }
+        let message = "a session token cannot change users: send your password, token or \
+                       certificate with this request";
+        let refusal = Error::new(Reason::PolicyViolation, message);
+        Err(refusal.with_status(StatusCode::FORBIDDEN).without_effect())
+    }
+
     /// Checks a password against the cluster's newest policy. The brokers that make a change check
     /// the rights by that, but take this one's word for the login.
     pub(crate) async fn confirm(&self, sources: &Sources) -> Result<(), Error> {
@@ -112,6 +127,7 @@ impl Sessions {
         let (authenticator, origin) = (&sources.authenticator, &connection.origin);
         let header = request.headers.get(AUTHORIZATION);
         let header = header.map(|it| Secret::from(&*String::from_utf8_lossy(it.as_bytes())));
+        let has_session_token = header.as_ref().and_then(SessionToken::in_header).is_some();
         let session = match authenticator.is_on() {
             true => authenticator.by_header(origin, header).await?,
             false => None,
@@ -141,6 +157,7 @@ impl Sessions {
         Ok(Visitor {
             client: WebClient { address, login },
             session,
+            has_session_token,
             authorizer: Arc::clone(&sources.authorizer),
         })
     }

@@ -26,6 +26,12 @@ export const isNoResponse = (error) => error instanceof Failure && error.status 
 /** Whether this tab has logged in. */
 export const hasToken = () => sessionStorage.getItem(TOKEN) !== null;
 
+/** The `authorization` header for a password. @param {string} user @param {string} password */
+export function basic(user, password) {
+  const bytes = new TextEncoder().encode(`${user}:${password}`);
+  return `Basic ${btoa(String.fromCharCode(...bytes))}`;
+}
+
 /** Logs in, and keeps a token in place of the credential. @param {string} authorization */
 export async function logIn(authorization) {
   const { data } = await request("POST", url("/session", {}), { headers: { authorization } });
@@ -49,19 +55,20 @@ export async function get(path, values, signal) {
 }
 
 /**
- * @template {"post" | "patch" | "delete"} M
+ * @template {"post" | "put" | "patch" | "delete"} M
  * @template {PathOf<M>} P
  * @param {M} method @param {P} path @param {Values} values Those of the path and the query.
- * @param {Values} [body]
+ * @param {Values} [body] @param {string} [authorization] Replaces the session token.
  * @returns {Promise<{data: AnswerOf<M, P>, notes: string[]}>}
  */
-export async function change(method, path, values, body) {
-  return request(method.toUpperCase(), url(path, values), { body });
+export async function change(method, path, values, body, authorization) {
+  const headers = authorization ? { authorization } : undefined;
+  return request(method.toUpperCase(), url(path, values), { body, headers });
 }
 
 /**
  * A request to the schema registry's REST API.
- * @param {"GET" | "POST"} method @param {string} path @param {Values} [body]
+ * @param {"GET" | "POST" | "PUT" | "DELETE"} method @param {string} path @param {Values} [body]
  */
 export function registry(method, path, body) {
   return request(method, new URL(`../${path}`, location.href).href, { body });

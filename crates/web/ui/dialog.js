@@ -101,7 +101,7 @@ function report(outcome) {
 }
 
 /** The notes in which a command restates what it was asked to do. */
-const RESTATEMENT = /^(at \S+:|delete|abort) /;
+const RESTATEMENT = /^(at \S+:|delete|abort|forget|restore) /;
 
 /** The broker's notes, without what only makes sense in a terminal. @param {string[]} notes */
 function forDialog(notes) {

@@ -25,6 +25,13 @@ export function choice(label, name, choices, chosen) {
   return labelled(label, h("select", { name }, options));
 }
 
+/**
+ * @param {string} label @param {string} name
+ * @param {{rows: number, hint?: string, defaultValue?: string, required?: boolean}} options
+ */
+export const textArea = (label, name, { hint, ...options }) =>
+  labelled(label, h("textarea", { name, spellcheck: false, ...options }), hint);
+
 /** @param {string} label @param {string} name */
 export const check = (label, name) =>
   h("label", { class: "check" }, h("input", { type: "checkbox", name }), label);

@@ -30,6 +30,17 @@ export function matching(rows, search, textOf) {
   });
 }
 
+/**
+ * A query with only the rows of one broker, or with all rows if no broker is given.
+ * @template {{broker: number | null}} T
+ * @param {Loaded<T[]>} query @param {number | undefined} broker
+ * @returns {Loaded<T[]>}
+ */
+export function rowsOf(query, broker) {
+  if (broker === undefined) return query;
+  return { ...query, data: query.data?.filter((row) => row.broker === broker) };
+}
+
 /** @param {{noun: string, isEmpty: boolean, children?: Children}} props */
 function FilteredByAcls({ noun, isEmpty, children }) {
   const { isRestricted } = useContext(Session);

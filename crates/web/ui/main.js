@@ -6,6 +6,7 @@ import { useLoaded } from "./load.js";
 import { href, usePlace } from "./location.js";
 import { Access } from "./pages/access.js";
 import { App, Apps } from "./pages/apps.js";
+import { Broker } from "./pages/broker.js";
 import { Cluster } from "./pages/cluster.js";
 import { Group } from "./pages/group.js";
 import { Groups } from "./pages/groups.js";
@@ -38,7 +39,7 @@ options.vnode = (node) => {
 };
 
 /** @param {import("./location.js").Place} place */
-function page({ parts: [section = "overview", name, tab], query }) {
+function page({ parts: [section = "overview", name, tab, innerTab], query }) {
   const key = `${section}/${name}`;
   switch (section) {
     case "overview":
@@ -52,6 +53,7 @@ function page({ parts: [section = "overview", name, tab], query }) {
     case "apps":
       return name ? h(App, { key, name, tab }) : h(Apps, null);
     case "cluster":
+      if (name === "brokers" && tab) return h(Broker, { key: tab, id: tab, tab: innerTab, query });
       return h(Cluster, { tab: name, query });
     case "access":
       return h(Access, { tab: name, query });
@@ -79,8 +81,8 @@ function LogOut() {
   );
 }
 
-/** @param {string} section @param {Schemas["Identity"]} user */
-function sidebar(section, user) {
+/** @param {string} section @param {{user: string, method: string}} session */
+function sidebar(section, { user, method }) {
   const links = Object.entries(SECTIONS).map(([title, d]) => {
     const slug = title.toLowerCase();
     const icon = h("svg", { viewBox: "0 0 20 20", "aria-hidden": true }, h("path", { d }));
@@ -95,7 +97,7 @@ function sidebar(section, user) {
     h(
       "div",
       { class: "user" },
-      user.method !== "none" && h("span", null, user.principal.replace(/^User:/, "")),
+      method !== "none" && h("span", null, user),
       hasToken() && h(LogOut, null),
       button("Light / dark", switchTheme, "slight"),
     ),
@@ -130,10 +132,16 @@ function Console() {
   if (!data) return h("p", { class: "starting" }, "Highwater");
   if (!data.user) return h(Login, { methods: data.logins.methods, hasEnded, onDone: reload });
   const isRestricted = data.logins.requires_login && !data.user.admin;
+  const session = {
+    isReadOnly: data.logins.read_only,
+    isRestricted,
+    user: data.user.principal.replace(/^User:/, ""),
+    method: data.user.method,
+  };
   return h(
     Session.Provider,
-    { value: { isReadOnly: data.logins.read_only, isRestricted } },
-    sidebar(place.parts[0] ?? "overview", data.user),
+    { value: session },
+    sidebar(place.parts[0] ?? "overview", session),
     h("main", null, h(Dialogs, null, page(place))),
   );
 }

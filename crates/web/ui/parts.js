@@ -78,6 +78,9 @@ export function recordLink(topic, partition, offset, text = `${topic}/${partitio
 export const button = (text, onClick, kind) =>
   h("button", { type: "button", class: kind, onClick }, text);
 
+/** Buttons side by side. @param {Children[]} buttons */
+export const buttonRow = (...buttons) => h("div", { class: "actions" }, ...buttons);
+
 /** Figures at a glance. @param {[string, Children, Children?][]} figures */
 export const stats = (figures) =>
   h(

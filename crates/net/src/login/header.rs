@@ -42,6 +42,11 @@ impl SessionToken {
         }
     }
 
+    /// The text of the token, if the `authorization` header has a session token.
+    pub fn in_header(header: &Secret) -> Option<&str> {
+        strip_scheme(header.expose(), "Bearer").filter(|token| token.starts_with(SESSION_PREFIX))
+    }
+
     /// Binds the token to `session`, and returns its text. The calls of an earlier session continue
     /// if both have the same rights.
     pub fn bind(&self, session: Arc<Session>) -> String {
@@ -74,10 +79,7 @@ impl Authenticator {
         origin: &Origin,
         header: Option<Secret>,
     ) -> Result<Option<Arc<Session>>, ApiError> {
-        let bearer = header
-            .as_ref()
-            .and_then(|header| strip_scheme(header.expose(), "Bearer"));
-        if let Some(token) = bearer.filter(|token| token.starts_with(SESSION_PREFIX)) {
+        if let Some(token) = header.as_ref().and_then(SessionToken::in_header) {
             let key = Secret::from(token).fingerprint();
             let session = lock(&self.sessions_by_token).get(&key).cloned();
             let session = session.filter(|one| self.is_valid(one));

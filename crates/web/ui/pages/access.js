@@ -1,25 +1,16 @@
-// Users, rules and quotas, and whether a user may do something.
+// Whether a user may do something, and the tabs for users, ACLs and quotas.
 
 import { choice, field, submit } from "../forms.js";
-import { listing, matching, search } from "../lists.js";
 import { useGet } from "../load.js";
 import { setQuery } from "../location.js";
-import { badge, Command, card, loaded, notice, Page, prose, tabs } from "../parts.js";
-import { table } from "../table.js";
-import { bytes, commandLine } from "../text.js";
+import { Command, card, loaded, notice, Page, prose, tabs } from "../parts.js";
+import { commandLine } from "../text.js";
 import { useState } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
+import { OPERATIONS, RESOURCES, Rules, ruleTable } from "./acls.js";
+import { Quotas } from "./quotas.js";
+import { Users } from "./users.js";
 
-const OPERATIONS = [
-  "read",
-  "write",
-  "describe",
-  "create",
-  "delete",
-  "alter",
-  "describe-configs",
-  "alter-configs",
-];
 /** @type {Record<string, string>} */
 const VERDICTS = {
   administrator: "Yes: the user is an administrator.",
@@ -28,36 +19,6 @@ const VERDICTS = {
   "no-rule": "No: no ACL allows it.",
   blocked: "No: the user is blocked.",
 };
-
-/** @param {Schemas["Rule"]} rule */
-const effect = (rule) => (rule.deny ? "deny" : "allow");
-
-/** How the name of an ACL is matched. @param {Schemas["Rule"]} rule */
-function pattern({ name, literal }) {
-  if (name === null) return "–";
-  if (literal || !name.endsWith("*")) return "literal";
-  return name === "*" ? "any name" : "prefix";
-}
-
-/** What a search looks at. @param {Schemas["Rule"]} it */
-const ruleText = (it) =>
-  [effect(it), it.principal, it.operation, it.resource, it.name, pattern(it), it.host].join(" ");
-
-/** @param {string} label @param {Schemas["Rule"][]} rules */
-const ruleTable = (label, rules) =>
-  table(
-    label,
-    [
-      { title: "Effect", cell: (it) => badge(effect(it), it.deny ? "bad" : "good") },
-      { title: "Principal", kind: "wrap", cell: (it) => it.principal },
-      { title: "Operation", cell: (it) => it.operation },
-      { title: "Resource", cell: (it) => it.resource },
-      { title: "Name", kind: "mono grow", cell: (it) => it.name ?? "–" },
-      { title: "Pattern", cell: pattern },
-      { title: "Host", cell: (it) => it.host ?? "anywhere" },
-    ],
-    rules,
-  );
 
 /**
  * @param {Schemas["Verdict"]} answer
@@ -113,7 +74,7 @@ function Check({ query: { principal, operation = "read", resource = "topic", nam
     { class: "filters", onSubmit: submit(onCheck) },
     field("User", "principal", { required: true, defaultValue: principal }),
     choice("Operation", "operation", OPERATIONS, operation),
-    choice("Resource", "resource", ["topic", "group", "txn", "cluster"], resource),
+    choice("Resource", "resource", RESOURCES, resource),
     field("Name", "name", { defaultValue: name }),
     field("Client address", "from", { defaultValue: from, placeholder: "any" }),
     h("button", { class: "primary" }, "Check"),
@@ -137,67 +98,6 @@ function Check({ query: { principal, operation = "read", resource = "topic", nam
     ),
     h(Command, { line: commandLine("highwater", "explain", ...words) }),
   );
-}
-
-function Users() {
-  /** @type {Column<Schemas["User"]>[]} */
-  const columns = [
-    { title: "User", kind: "grow", cell: (it) => it.name },
-    {
-      title: "Role",
-      cell: (it) => (it.super_user ? "super user" : it.admin ? "administrator" : "user"),
-    },
-    {
-      title: "State",
-      cell: (it) => (it.blocked ? badge("blocked", "bad") : badge("active", "good")),
-    },
-    { title: "Password", cell: (it) => (it.mechanisms.length > 0 ? "yes" : "no") },
-  ];
-  const words = {
-    title: "Users",
-    line: "highwater user list",
-    none: "No users. Create one with highwater user create",
-  };
-  return listing(useGet("/users", {}, 30_000), words, (rows) => table("Users", columns, rows));
-}
-
-/** @param {{text: string}} props */
-function Rules({ text }) {
-  const words = {
-    title: "ACLs",
-    line: "highwater rules",
-    none: "No ACLs. Add one with highwater grant",
-  };
-  return listing(
-    useGet("/rules", {}, 30_000),
-    { ...words, aside: search("Find an ACL", text) },
-    (all) => ruleTable("ACLs", matching(all, text, ruleText)),
-  );
-}
-
-function Quotas() {
-  /** @param {[string, number]} limit */
-  const shown = ([kind, value]) => {
-    const amount = kind.endsWith("_byte_rate") ? bytes(value) : value;
-    return `${kind} ${amount}${kind.endsWith("_rate") ? "/s" : ""}`;
-  };
-  /** @type {Column<Schemas["Quota"]>[]} */
-  const columns = [
-    { title: "User", kind: "wrap", cell: (it) => it.user ?? "–" },
-    { title: "Client id", kind: "wrap", cell: (it) => it.client_id ?? "–" },
-    { title: "Address", cell: (it) => it.ip ?? "–" },
-    {
-      title: "Limits at each broker",
-      kind: "grow",
-      cell: (it) => Object.entries(it.limits).map(shown).join(", "),
-    },
-  ];
-  const words = {
-    title: "Quotas",
-    line: "highwater quota list",
-    none: "No quotas. Set one with highwater quota set",
-  };
-  return listing(useGet("/quotas", {}, 30_000), words, (rows) => table("Quotas", columns, rows));
 }
 
 /** @param {{tab?: string, query: Record<string, string>}} props */

@@ -1,4 +1,4 @@
-// The configs of a topic or a share group, and the dialog that changes one.
+// The configs of a topic or a share group, and the dialogs that change one.
 
 import { Action } from "../dialog.js";
 import { field } from "../forms.js";
@@ -8,6 +8,7 @@ import { bytes, counted, duration, sentence } from "../text.js";
 import { h } from "../vendor/preact.js";
 
 /** @typedef {Schemas["TopicConfig"] | Schemas["GroupConfig"]} Config */
+/** @typedef {{name: string, value: string}} Current */
 /** @typedef {import("../dialog.js").Step["send"]} Send */
 
 /**
@@ -32,7 +33,7 @@ export function readableConfig(name, value) {
 
 /**
  * What a change would delete, as the ends of sentences.
- * @param {Config} config @param {Partial<Schemas["ConfigChange"]>} changed
+ * @param {Current} config @param {Partial<Schemas["ConfigChange"]>} changed
  */
 function lossesOf({ name, value }, { to, records_lost: lost = 0, may_lose_more }) {
   const losses = [];
@@ -47,35 +48,60 @@ function lossesOf({ name, value }, { to, records_lost: lost = 0, may_lose_more }
   return losses;
 }
 
-/** @param {Owner} owner @param {Config} config */
-function changeAction(owner, config) {
-  const { name, value, documentation } = config;
+/**
+ * @param {Owner} owner @param {Current} config @param {string | undefined} to Empty: the default.
+ * @param {Send} send
+ * @returns {Promise<import("../dialog.js").Plan>}
+ */
+async function planChange(owner, config, to, send) {
+  const { name, value } = config;
   /** @param {string | null | undefined} text */
   const shown = (text) => (text ? readableConfig(name, text) : "the default");
-  const hint = `${sentence(documentation)} Leave it empty for the default.`;
+  const body = to ? { config: { [name]: to } } : { unset: [name] };
+  const [changed = { to }] = (await owner.alter(send, { ...body, dry_run: true })).data;
+  const losses = lossesOf(config, changed);
+  const isLossy = losses.length > 0;
+  return {
+    preview: notice(
+      isLossy ? "warning" : "plain",
+      `From ${shown(value)} to ${shown(changed.to)}.`,
+      losses.map((loss) => ` This ${loss}.`),
+    ),
+    confirm: isLossy ? owner.name : undefined,
+    apply: async ({ send }) => {
+      await owner.alter(send, body);
+      owner.reload();
+      return `Changed ${name} to ${shown(changed.to)}.`;
+    },
+  };
+}
+
+/** @param {Owner} owner @param {Config} config */
+function changeAction(owner, config) {
+  const hint = `${sentence(config.documentation)} Leave it empty for the default.`;
   return h(Action, {
-    title: `Change ${name}`,
+    title: `Change ${config.name}`,
     verb: "Change",
     kind: "slight",
-    fields: field("Value", "to", { defaultValue: value, hint }),
-    plan: async ({ to }, { send }) => {
-      const body = to ? { config: { [name]: to } } : { unset: [name] };
-      const [changed = { to }] = (await owner.alter(send, { ...body, dry_run: true })).data;
-      const losses = lossesOf(config, changed);
-      const isLossy = losses.length > 0;
-      return {
-        preview: notice(
-          isLossy ? "warning" : "plain",
-          `From ${shown(value)} to ${shown(changed.to)}.`,
-          losses.map((loss) => ` This ${loss}.`),
-        ),
-        confirm: isLossy ? owner.name : undefined,
-        apply: async ({ send }) => {
-          await owner.alter(send, body);
-          owner.reload();
-          return `Changed ${name} to ${shown(changed.to)}.`;
-        },
-      };
+    fields: field("Value", "to", { defaultValue: config.value, hint }),
+    plan: ({ to }, { send }) => planChange(owner, config, to, send),
+  });
+}
+
+/** Also for a config that the table does not list. @param {Owner} owner @param {Config[]} configs */
+export function setAnyConfig(owner, configs) {
+  return h(Action, {
+    title: `Set a config of ${owner.name}`,
+    verb: "Set",
+    label: "Set a config",
+    fields: [
+      field("Name", "name", { required: true }),
+      field("Value", "to", { hint: "Leave it empty for the default." }),
+    ],
+    plan: (entered, { send }) => {
+      const name = entered.name?.trim() ?? "";
+      const config = configs.find((it) => it.name === name) ?? { name, value: "" };
+      return planChange(owner, config, entered.to, send);
     },
   });
 }

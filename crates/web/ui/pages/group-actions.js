@@ -1,7 +1,7 @@
-// The dialogs that reset the offsets of a group and delete a group.
+// The dialogs that reset or delete the offsets of a group, and delete a group.
 
 import { Action } from "../dialog.js";
-import { field, positionField } from "../forms.js";
+import { choice, field, positionField } from "../forms.js";
 import { href } from "../location.js";
 import { notice } from "../parts.js";
 import { table } from "../table.js";
@@ -71,6 +71,35 @@ export function resetOffsets(described, reload) {
           const changed = counted(data.length, "partition");
           const skips = counted(skippedRecords(data), "record");
           return `Reset the offsets of ${group} in ${changed}, which skipped ${skips}.`;
+        },
+      };
+    },
+  });
+}
+
+/** @param {Schemas["Group"]} described @param {() => void} reload */
+export function deleteOffsets({ group, topics, queues }, reload) {
+  const noun = queues ? "queue" : "committed offset";
+  const path = "/groups/{group}/topics/{topic}";
+  return h(Action, {
+    title: `Delete the ${noun}s of ${group} in one topic`,
+    verb: "Delete",
+    label: "Remove a topic",
+    fields: choice(
+      "Topic",
+      "topic",
+      topics.map((it) => it.topic),
+    ),
+    plan: async ({ topic }, { send }) => {
+      const { data } = await send("delete", path, { group, topic, dry_run: true });
+      const lost = `${counted(data.length, noun)} in ${topic}`;
+      return {
+        preview: notice("warning", `This deletes ${lost}. It cannot be undone.`),
+        confirm: group,
+        apply: async ({ send }) => {
+          const { data } = await send("delete", path, { group, topic });
+          reload();
+          return `Deleted ${counted(data.length, noun)} in ${topic}.`;
         },
       };
     },

@@ -8,7 +8,7 @@ import { commandLine, count, counted, estimate, span } from "../text.js";
 import { h } from "../vendor/preact.js";
 import { givenUp } from "./dead-letters.js";
 import { causesOf, finding } from "./findings.js";
-import { deleteGroup, resetOffsets } from "./group-actions.js";
+import { deleteGroup, deleteOffsets, resetOffsets } from "./group-actions.js";
 import { lagColumns } from "./lags.js";
 import { Queues } from "./queues.js";
 
@@ -91,7 +91,11 @@ export function Group({ name }) {
       title: name,
       section: "Groups",
       status: data && badge(data.state),
-      actions: data && [resetOffsets(data, reload), deleteGroup(data)],
+      actions: data && [
+        resetOffsets(data, reload),
+        data.topics.length > 0 && deleteOffsets(data, reload),
+        deleteGroup(data),
+      ],
     },
     card(
       "Progress",

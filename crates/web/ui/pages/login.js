@@ -1,4 +1,4 @@
-import { logIn } from "../api.js";
+import { basic, logIn } from "../api.js";
 import { field, submit } from "../forms.js";
 import { notice, problem } from "../parts.js";
 import { useState } from "../vendor/hooks.js";
@@ -12,11 +12,9 @@ const ENDED =
 export function Login({ methods, hasEnded, onDone }) {
   const [error, setError] = useState(/** @type {Error | null} */ (null));
   const enter = (/** @type {string} */ credential) => logIn(credential).then(onDone, setError);
-  const base64 = (/** @type {string} */ text) =>
-    btoa(String.fromCharCode(...new TextEncoder().encode(text)));
   const byPassword = h(
     "form",
-    { onSubmit: submit(({ user, password }) => enter(`Basic ${base64(`${user}:${password}`)}`)) },
+    { onSubmit: submit(({ user = "", password = "" }) => enter(basic(user, password))) },
     field("User", "user", { required: true, autocomplete: "username" }),
     field("Password", "password", {
       required: true,

@@ -1,11 +1,8 @@
 // The schema registry: subjects, their versions and how they differ, and a trial of a new one.
 
-import { registry } from "../api.js";
-import { Action } from "../dialog.js";
-import { choice, field, labelled, submit } from "../forms.js";
+import { submit } from "../forms.js";
 import { directory } from "../lists.js";
 import { adaptTo, useGet } from "../load.js";
-import { href } from "../location.js";
 import {
   badge,
   Command,
@@ -13,10 +10,8 @@ import {
   empty,
   link,
   loaded,
-  notice,
   Page,
   problem,
-  prose,
   scrolling,
   stats,
   tabs,
@@ -26,82 +21,25 @@ import { commandLine, counted } from "../text.js";
 import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 import { highlighted } from "./record.js";
+import {
+  deleteSubject,
+  deleteVersion,
+  editor,
+  FORMATS,
+  incompatibilities,
+  LEVELS,
+  Register,
+  setCompatibility,
+  successor,
+  verdict,
+} from "./schema-actions.js";
 
 /** @typedef {Schemas["Schema"]} Version */
 
-/** @type {Record<string, string>} */
-const FORMATS = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
-/** @type {Record<string, string>} */
-const LEVELS = {
-  NONE: "nothing is checked",
-  BACKWARD: "upgrade consumers first",
-  FORWARD: "upgrade producers first",
-  FULL: "upgrade in any order",
-};
 const SIGNS = { added: "+", removed: "−", none: " " };
 /** Unchanged lines that are shown around a change, and the most lines of a comparison. */
 const CONTEXT_LINES = 6;
 const MAX_LINES = 5000;
-
-/** @param {string} subject */
-const versionsOf = (subject) => `subjects/${encodeURIComponent(subject)}/versions`;
-
-/** @param {string} label @param {string} [defaultValue] */
-const editor = (label, defaultValue) =>
-  labelled(
-    label,
-    h("textarea", { name: "schema", rows: 16, defaultValue, required: true, spellcheck: false }),
-  );
-
-/** @param {Version} like @param {string | undefined} schema */
-const successor = ({ format, references }, schema) => ({ schemaType: format, references, schema });
-
-/** Why the registry would refuse a new version. @param {string} subject @param {Values} body */
-async function incompatibilities(subject, body) {
-  const path = `compatibility/${versionsOf(subject)}?verbose=true`;
-  /** @type {{messages: string[]}} */
-  const { messages } = (await registry("POST", path, body)).data;
-  return messages;
-}
-
-/** @param {string[]} messages From `incompatibilities`. */
-function verdict(messages) {
-  if (messages.length === 0) return notice("good", "The schema is compatible.");
-  const problems = messages.map((it) => h("p", null, prose(it)));
-  return notice("warning", h("strong", null, "The schema is not compatible."), ...problems);
-}
-
-/** @param {{like?: Version}} props */
-function Register({ like }) {
-  /** @param {Record<string, string>} entered @returns {[string, Values]} */
-  const request = ({ subject = "", format, schema }) => {
-    if (like) return [like.subject, successor(like, schema)];
-    const schemaType = Object.keys(FORMATS).find((it) => FORMATS[it] === format);
-    return [subject.trim(), { schemaType, schema }];
-  };
-  const hint = "TOPIC-value for the values of a topic, TOPIC-key for its keys";
-  return h(Action, {
-    title: like ? `Add a version to ${like.subject}` : "Add a schema",
-    verb: "Add",
-    label: like ? "Add a version" : "Add a schema",
-    kind: "primary",
-    fields: [
-      !like && field("Subject", "subject", { required: true, hint }),
-      !like && choice("Format", "format", Object.values(FORMATS)),
-      editor("Schema", like?.schema),
-    ],
-    plan: async (entered) => {
-      const [subject, body] = request(entered);
-      const messages = await incompatibilities(subject, body);
-      const apply = async () => {
-        const { version } = (await registry("POST", versionsOf(subject), body)).data;
-        location.assign(href(["schemas", subject], { version: String(version) }));
-        return `The schema is version ${version} of ${subject}.`;
-      };
-      return { preview: verdict(messages), apply: messages.length === 0 ? apply : undefined };
-    },
-  });
-}
 
 /** @type {Column<Schemas["ListedSubject"]>[]} */
 const COLUMNS = [
@@ -145,7 +83,12 @@ export function Subject({ name, tab, query: asked }) {
       title: name,
       section: "Schemas",
       status: data?.is_deleted && badge("soft-deleted", "warning"),
-      actions: data && h(Register, { like: data }),
+      actions: data && [
+        h(Register, { like: data }),
+        setCompatibility(data, query.reload),
+        deleteVersion(data, query.reload),
+        deleteSubject(data),
+      ],
     },
     loaded(query, (shown) => [
       figures(shown),
@@ -181,14 +124,17 @@ function figures({ version, versions, id, format, compatibility, mode }) {
 }
 
 /** @param {Version} shown */
-function text({ schema, version, references }) {
+function text({ schema, version, references, referenced_by }) {
   const needed = references.map(({ subject, version }, at) => [
     at > 0 ? ", " : "refers to ",
     link(["schemas", subject], `${subject}:${version}`, { version: String(version) }),
   ]);
   return card(
     `Version ${version}`,
-    needed.length > 0 && h("span", null, needed),
+    [
+      needed.length > 0 && h("span", null, needed),
+      referenced_by.length > 0 && h("span", null, `used by schema id ${referenced_by.join(", ")}`),
+    ],
     scrolling("The schema", h("pre", { class: "source" }, highlighted(schema) ?? schema)),
   );
 }

@@ -8,9 +8,9 @@ import { table } from "../table.js";
 import { bytes, commandLine, count, counted, estimate, rate, sentence } from "../text.js";
 import { useRef } from "../vendor/hooks.js";
 import { Fragment, h } from "../vendor/preact.js";
-import { moveTable } from "./cluster.js";
-import { configTable, isUnlimited, readableConfig } from "./configs.js";
+import { configTable, isUnlimited, readableConfig, setAnyConfig } from "./configs.js";
 import { GroupTable } from "./groups.js";
+import { moveTable, startMove } from "./moves.js";
 import { Produce } from "./produce.js";
 import { unavailableNote } from "./reading.js";
 import { content } from "./record.js";
@@ -126,6 +126,7 @@ function Partitions({ topic, query }) {
     },
     { title: "Rate", kind: "number", cell: (it) => rate(perSecond(it)) },
     { title: "Note", kind: "grow", cell: remark },
+    { title: "Action", cell: (it) => startMove(topic.topic, it, query.reload) },
   ];
   return h(
     Fragment,
@@ -136,7 +137,7 @@ function Partitions({ topic, query }) {
       [addPartitions(topic, query.reload), trimTopic(topic, query.reload)],
       table("Partitions", columns, topic.partitions),
     ),
-    topic.moves.length > 0 && card("Moves", null, moveTable(topic.moves)),
+    topic.moves.length > 0 && card("Moves", null, moveTable(topic.moves, query.reload)),
     h(Command, { line: commandLine("highwater", "topic", "describe", topic.topic) }),
   );
 }
@@ -211,7 +212,7 @@ function Configs({ topic: { topic, configs }, query }) {
   return h(
     Fragment,
     null,
-    card("Configs", null, configTable(owner, configs)),
+    card("Configs", setAnyConfig(owner, configs), configTable(owner, configs)),
     h(Command, {
       line: commandLine("highwater", "topic", "alter", topic, "-c", "retention.ms=7d"),
     }),

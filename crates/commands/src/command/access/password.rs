@@ -27,6 +27,10 @@ pub(crate) struct Source {
 impl Source {
     /// The password that the user chooses; `None` if one is to be generated.
     pub(super) fn chosen(&self, context: &CommandContext) -> Result<Option<Secret>, Failure> {
+        // The terminal of a broker that runs this command is not the caller's.
+        if context.embedded.is_some() {
+            return Ok(None);
+        }
         let password = self.read()?;
         context.note_open_secrets([&self.new_password_file]);
         if let Some(doubt) = password

@@ -173,7 +173,10 @@ pub(crate) async fn run(mut options: Options, context: &CommandContext) -> Resul
     if options.dry_run {
         return context.answer(|| planned.text(), || &planned);
     }
-    context.note(planned.text().trim_end());
+    // A program gets the plan in the result.
+    if context.embedded.is_none() {
+        context.note(planned.text().trim_end());
+    }
     let (count, point) = (planned.topics.len() as u64, planned.point.point);
     let mut deed = format!(
         "restore {} from restore point {point}",
