@@ -46,6 +46,10 @@ impl RuleText {
         let mut rule = Rule::allow(principal(&self.principal)?, Operation::All, resource);
         if self.literal {
             rule.pattern = Pattern::literal(resource.name());
+            if rule.pattern.is_wildcard() {
+                let problem = "the name * always matches every name, so it cannot be literal";
+                return Err(Error::Invalid(problem.to_owned()));
+            }
         } else if rule.pattern.name.contains('*') && !rule.pattern.is_wildcard() {
             let problem =
                 "a star is a wildcard only at the end of a name; `literal` keeps it as it is";
@@ -162,6 +166,14 @@ pub(super) fn command(verb: &str, rule: &Rule) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_literal_star_does_not_become_every_name() {
+        let text = "{principal: ada, operation: read, resource: topic, name: '*', literal: true}";
+        let rule: RuleText = serde_saphyr::from_str(text).unwrap();
+        let refusal = rule.rules().unwrap_err();
+        assert!(refusal.to_string().contains("cannot be literal"));
+    }
 
     #[test]
     fn a_host_may_be_left_out_but_not_empty() {
