@@ -1,4 +1,4 @@
-"""Measures searches at the leader, and the cost and the benefit of the key index.
+"""Measures searches at the leader, the cost and the benefit of the key index, and erasures.
 
 See docs/reference/benchmarks.md.
 """
@@ -17,10 +17,10 @@ from typing import Any
 import duckdb
 import grpc
 
-from benchmarks.compare import in_turn, paired
+from benchmarks.compare import client_cpu_seconds, in_turn, paired
 from benchmarks.dev import scratch
 from benchmarks.figures import Figure, report
-from benchmarks.interfaces import CONDITION, PARTITIONS, Broker, flights, started
+from benchmarks.interfaces import CONDITION, PARTITIONS, Broker, Work, flights, started
 from harness.rdkafka import unique_name
 
 PROTOS = Path(__file__).parents[2] / "proto" / "proto"
@@ -124,6 +124,30 @@ def indexing(broker: Broker, folder: Path, keyed: Path, pairs: int) -> Figure:
     return paired("producing with and without the index, broker CPU ms", runs, "seconds", unit=1e-3)
 
 
+def erasing(broker: Broker, keyed: Path, pairs: int) -> Iterator[Figure]:
+    """Each run erases another key, which has records in every segment of its partition."""
+    broker.highwater(f"topic create people -p {PARTITIONS} -c segment.bytes={32 * MIB}")
+    for _ in range(COPIES):
+        broker.kcat("-P -t people -K |", keyed)
+    keys = iter(dict.fromkeys(line.partition("|")[0] for line in keyed.read_text().splitlines()))
+
+    def measure(work: Work) -> str:
+        cpu_before = broker.cpu_seconds() + client_cpu_seconds()
+        began = time.monotonic()
+        work()
+        seconds = time.monotonic() - began
+        cpu = broker.cpu_seconds() + client_cpu_seconds() - cpu_before
+        return json.dumps({"seconds": seconds, "cpu": cpu})
+
+    runs = in_turn(
+        pairs,
+        partial(measure, lambda: broker.highwater(f"erase people --key {next(keys)} --wait --yes")),
+        partial(measure, lambda: broker.kcat("-C -t people -e")),
+    )
+    yield paired("`erase --wait` and one read with kcat, ms", runs, "seconds", unit=1e-3)
+    yield paired("the same, CPU ms", runs, "cpu", unit=1e-3)
+
+
 def loaded_bytes(broker: Broker) -> float:
     with urllib.request.urlopen(f"http://{broker.http}/metrics") as page:
         lines: list[str] = page.read().decode().splitlines()
@@ -168,6 +192,7 @@ def main(pairs: int) -> None:
         with scratch() as own, started(own) as broker:
             report(beside_duckdb(broker, Searcher(broker, folder), rows, pairs))
             report([indexing(broker, own, keyed, pairs)])
+            report(erasing(broker, keyed, pairs))
         with (
             scratch() as own,
             scratch() as bucket,
