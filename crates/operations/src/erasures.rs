@@ -130,6 +130,8 @@ impl Erasures {
         }
         let mut topics = Vec::from_iter(erasure.topics.iter().map(|topic| topic.name.clone()));
         topics.sort_unstable();
+        // A restored topic can have the name of its deleted original.
+        topics.dedup();
         ErasureStatus {
             id: erasure.id,
             requested_ms: erasure.requested_ms,
