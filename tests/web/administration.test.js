@@ -102,6 +102,21 @@ test("a user is created, changed and deleted, each time with the own password", 
   await isAudited("user_changed");
 });
 
+test("a row acts on its own user whatever the name, and nobody locks themselves out", async () => {
+  const names = ["cy", "User:cy", ".."];
+  for (const name of names) await cluster.cli(`user create User:${name} --no-password`);
+  await visit("access/users");
+  for (const name of ["User:cy", ".."]) {
+    await press("Promote", row(name));
+    await fill({ proof: PASSWORD });
+    await apply("Promote");
+  }
+  const admins = (await cluster.api("GET /users")).filter((it) => it.admin);
+  assert.deepEqual(admins.map((it) => it.name).sort(), ["..", "User:cy", "admin"]);
+  const own = page.getByRole("row", { name: /^admin / });
+  assert.deepEqual(await own.getByRole("button").allTextContents(), ["New password"]);
+});
+
 test("an ACL is added, and removed without the same one for another host", async () => {
   await cluster.cli("user create bob --no-password");
   await cluster.cli(["grant", "bob", "read", "group", MARKUP, "--deny"]);
@@ -111,7 +126,7 @@ test("an ACL is added, and removed without the same one for another host", async
     await press("Add an ACL");
     await fill({ principal: "bob", operation: "write", name: "sales-*", host });
     await press("Preview");
-    await shows(dialog(), "prefix");
+    await shows(dialog(), 'Allow User:bob write on the topic "sales-*" (prefix)');
     await inspect(page, "add-acl");
     assert.match(await apply("Add"), /^Added 1 ACL\./);
   }

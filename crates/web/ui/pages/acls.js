@@ -49,6 +49,17 @@ const COLUMNS = [
 /** @param {string} label @param {Schemas["Rule"][]} rules */
 export const ruleTable = (label, rules) => table(label, COLUMNS, rules);
 
+/** For a dialog, which is too narrow for the table. @param {Schemas["Rule"][]} rules */
+function ruleSentences(rules) {
+  const sentences = rules.map((rule) => {
+    const name = rule.name === null ? "" : ` "${rule.name}" (${pattern(rule)})`;
+    const place = rule.host === "*" ? "from anywhere" : `from ${rule.host}`;
+    const subject = `${rule.deny ? "Deny" : "Allow"} ${rule.principal}`;
+    return h("p", null, `${subject} ${rule.operation} on the ${rule.resource}${name}, ${place}.`);
+  });
+  return notice("plain", ...sentences);
+}
+
 /** @param {() => void} reload */
 function addRule(reload) {
   return h(Action, {
@@ -64,7 +75,10 @@ function addRule(reload) {
       choice("Operation", "operation", [...OPERATIONS, "manage", "all"]),
       choice("Resource", "resource", RESOURCES),
       field("Name", "name", { hint: "orders-* is a prefix, and * is every name" }),
-      field("Host", "host", { placeholder: "anywhere", hint: "An address, or such as 10.0.0.0/8" }),
+      field("Host", "host", {
+        placeholder: "anywhere",
+        hint: "An address, or a network such as 10.0.0.0/8",
+      }),
       check("Deny: this overrides every ACL that allows", "deny"),
     ],
     plan: async ({ principal, operation, resource, name, host, deny }, { send }) => {
@@ -79,7 +93,7 @@ function addRule(reload) {
       const { added } = (await send("post", "/rules", {}, { ...body, dry_run: true })).data;
       if (added.length === 0) return { preview: notice("plain", "This ACL exists already.") };
       return {
-        preview: ruleTable("The ACLs to add", added),
+        preview: ruleSentences(added),
         apply: async ({ send }) => {
           const { data } = await send("post", "/rules", {}, body);
           reload();
@@ -101,10 +115,7 @@ function removeRule(rule, reload) {
       if (removed.length === 0) return { preview: notice("plain", "This ACL is gone already.") };
       const others = "This also removes the ACLs for single operations that are listed below.";
       return {
-        preview: [
-          removed.length > 1 && notice("warning", others),
-          ruleTable("The ACLs to remove", removed),
-        ],
+        preview: [removed.length > 1 && notice("warning", others), ruleSentences(removed)],
         apply: async ({ send }) => {
           const { data } = await send("delete", "/rules", rule);
           reload();
@@ -125,6 +136,9 @@ export function Rules({ text }) {
     aside: [search("Find an ACL", text), addRule(query.reload)],
   };
   /** @type {Column<Schemas["Rule"]>[]} */
-  const columns = [...COLUMNS, { title: "Action", cell: (it) => removeRule(it, query.reload) }];
+  const columns = [
+    ...COLUMNS,
+    { title: "Action", kind: "action", cell: (it) => removeRule(it, query.reload) },
+  ];
   return listing(query, words, (all) => table("ACLs", columns, matching(all, text, ruleText)));
 }

@@ -126,7 +126,7 @@ export function configTable(owner, configs) {
       kind: "grow wide quiet",
       cell: (it) => h("p", null, prose(it.documentation)),
     },
-    { title: "Action", cell: (config) => changeAction(owner, config) },
+    { title: "Action", kind: "action", cell: (config) => changeAction(owner, config) },
   ];
   return table("Configs", columns, configs);
 }

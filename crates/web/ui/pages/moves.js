@@ -74,7 +74,7 @@ export function moveTable(moves, reload) {
       { title: "From brokers", cell: (it) => it.from.join(", ") },
       { title: "To brokers", cell: (it) => it.to.join(", ") },
       { title: "Copied", cell: progress },
-      { title: "Action", cell: (it) => !it.cancelled && cancelMove(it, reload) },
+      { title: "Action", kind: "action", cell: (it) => !it.cancelled && cancelMove(it, reload) },
     ],
     moves,
   );

@@ -8,6 +8,7 @@ import { buttonRow, notice } from "../parts.js";
 import { table } from "../table.js";
 import { bytes } from "../text.js";
 import { h } from "../vendor/preact.js";
+import { principalOf } from "./users.js";
 
 /** `kind` is the name of a limit in a response, and `name` its name in a request. */
 const LIMITS = [
@@ -24,7 +25,7 @@ const LIMITS = [
 ];
 
 /** @param {Schemas["Quota"]} quota */
-const entityOf = ({ user, client_id, ip }) => ({ user, client_id, ip });
+const entityOf = ({ user, client_id, ip }) => ({ user: user && principalOf(user), client_id, ip });
 
 /** @param {Partial<Schemas["Quota"]>} quota */
 function nameOf({ user, client_id, ip }) {
@@ -65,9 +66,7 @@ function setQuota(reload, quota) {
     apply: async (entered, { send }) => {
       /** @param {string} name */
       const text = (name) => entered[name]?.trim() || null;
-      const entity = quota
-        ? entityOf(quota)
-        : { user: text("user"), client_id: text("client_id"), ip: text("ip") };
+      const entity = quota ?? { user: text("user"), client_id: text("client_id"), ip: text("ip") };
       if (!nameOf(entity)) throw new Error("enter a user, a client id or an address");
       /** @type {Values} */
       const limits = {};
@@ -76,7 +75,7 @@ function setQuota(reload, quota) {
         if (value) limits[name] = value;
       }
       if (Object.keys(limits).length === 0) throw new Error("enter at least one limit");
-      await send("patch", "/quotas", {}, { ...entity, ...limits });
+      await send("patch", "/quotas", {}, { ...(quota ? entityOf(quota) : entity), ...limits });
       reload();
       return `Set the quota of ${nameOf(entity)}.`;
     },
@@ -107,7 +106,11 @@ export function Quotas() {
     { title: "Client id", kind: "wrap", cell: (it) => it.client_id ?? "–" },
     { title: "Address", cell: (it) => it.ip ?? "–" },
     { title: "Limits at each broker", kind: "grow", cell: limitsOf },
-    { title: "Actions", cell: (it) => buttonRow(setQuota(reload, it), deleteQuota(reload, it)) },
+    {
+      title: "Action",
+      kind: "action",
+      cell: (it) => buttonRow(setQuota(reload, it), deleteQuota(reload, it)),
+    },
   ];
   const words = {
     title: "Quotas",

@@ -48,7 +48,11 @@ export function Settings({ text, broker }) {
         { title: "Source", cell: (it) => it.source },
         { title: "Brokers", kind: "wrap", cell: (it) => it.brokers.join(", ") },
         { title: "Changes apply", cell: (it) => (it.live ? "immediately" : "after a restart") },
-        { title: "Action", cell: (it) => it.live && changeSetting(it, query.reload) },
+        {
+          title: "Action",
+          kind: "action",
+          cell: (it) => it.live && changeSetting(it, query.reload),
+        },
       ],
       [...rows.values()].sort((a, b) => isDefault(a) - isDefault(b) || a.key.localeCompare(b.key)),
     );

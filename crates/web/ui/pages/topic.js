@@ -126,7 +126,7 @@ function Partitions({ topic, query }) {
     },
     { title: "Rate", kind: "number", cell: (it) => rate(perSecond(it)) },
     { title: "Note", kind: "grow", cell: remark },
-    { title: "Action", cell: (it) => startMove(topic.topic, it, query.reload) },
+    { title: "Action", kind: "action", cell: (it) => startMove(topic.topic, it, query.reload) },
   ];
   return h(
     Fragment,

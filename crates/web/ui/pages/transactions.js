@@ -69,7 +69,11 @@ export function Transactions() {
       help: "In these partitions, consumers of committed records wait until the transaction ends.",
       cell: (it) => it.partitions.map((at) => `${at.topic}/${at.partition}`).join(", "),
     },
-    { title: "Action", cell: (it) => it.state === "open" && abortAction(it.owner, query.reload) },
+    {
+      title: "Action",
+      kind: "action",
+      cell: (it) => it.state === "open" && abortAction(it.owner, query.reload),
+    },
   ];
   const words = {
     title: "Transactions",

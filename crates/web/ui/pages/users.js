@@ -2,7 +2,7 @@
 
 import { basic, hasToken } from "../api.js";
 import { Action } from "../dialog.js";
-import { check, field } from "../forms.js";
+import { check, choice, field } from "../forms.js";
 import { listing } from "../lists.js";
 import { useGet } from "../load.js";
 import { badge, buttonRow, notice } from "../parts.js";
@@ -29,6 +29,12 @@ const SWITCHES = /** @type {const} */ ({
   promote: ["Promote", "Promoted", "The user becomes an administrator, who may do everything."],
   demote: ["Demote", "Demoted", "The user may then do only what ACLs allow."],
 });
+
+/**
+ * Names a user in a request. Without the prefix, the name `User:bob` would stand for `bob`.
+ * @param {string} name
+ */
+export const principalOf = (name) => `User:${name}`;
 
 /** @param {() => void} reload @returns {Editor} */
 function useEditor(reload) {
@@ -80,21 +86,23 @@ function createUser(editor) {
 /** @param {Editor} editor @param {string} user */
 function newPassword(editor, user) {
   // Without a grace period, the tab would be logged out before the user has copied the password.
-  const options =
+  const label = "The old password keeps working for";
+  const graceField =
     user === editor.name
-      ? { required: true, defaultValue: "1h", hint: "Your session ends after this time." }
-      : { placeholder: "no time", hint: "Such as 30m or 7d" };
+      ? choice(label, "grace", ["1h", "24h", "7d"])
+      : field(label, "grace", { hint: "Such as 30m or 7d. If this is empty, it stops at once." });
   return h(Action, {
     title: `Generate a new password for ${user}`,
     verb: "Generate",
     label: "New password",
     kind: "slight",
-    fields: [field("The old password keeps working for", "grace", options), editor.proofField],
+    fields: [graceField, editor.proofField],
     apply: async (entered, { send }) => {
       const grace = entered.grace?.trim();
       const path = grace ? "/users/{user}/rotate" : "/users/{user}/password";
       const authorization = editor.authorization(entered);
-      const { data } = await send("post", path, { user, grace }, undefined, authorization);
+      const values = { user: principalOf(user), grace };
+      const { data } = await send("post", path, values, undefined, authorization);
       editor.reload();
       return withPassword(`Changed the password of ${user}.`, data);
     },
@@ -111,7 +119,8 @@ function switchAction(editor, user, action) {
     fields: [h("p", null, effect), editor.proofField],
     apply: async (entered, { send }) => {
       const path = /** @type {const} */ (`/users/{user}/${action}`);
-      await send("post", path, { user }, undefined, editor.authorization(entered));
+      const values = { user: principalOf(user) };
+      await send("post", path, values, undefined, editor.authorization(entered));
       editor.reload();
       return `${done} ${user}.`;
     },
@@ -130,13 +139,17 @@ function deleteUser(editor, user) {
       confirm: user,
       apply: async ({ send }) => {
         const authorization = editor.authorization(entered);
-        const { data } = await send("delete", "/users/{user}", { user }, undefined, authorization);
+        const values = { user: principalOf(user) };
+        const { data } = await send("delete", "/users/{user}", values, undefined, authorization);
         editor.reload();
         return `Deleted the user ${user} and ${counted(data.removed.length, "ACL")}.`;
       },
     }),
   });
 }
+
+/** Quotes a name whose spaces would be invisible. @param {Schemas["User"]} user */
+const shownName = ({ name }) => (name === name.trim() ? name : `"${name}"`);
 
 /** @param {Schemas["User"]} user */
 function role(user) {
@@ -148,23 +161,26 @@ export function Users() {
   const query = useGet("/users", {}, 30_000);
   const editor = useEditor(query.reload);
   /** @param {Schemas["User"]} user */
-  const actions = ({ name, blocked, admin }) =>
-    buttonRow(
+  const actions = ({ name, blocked, admin }) => {
+    // Only someone else can take a user's access away, so the last administrator stays.
+    if (name === editor.name) return newPassword(editor, name);
+    return buttonRow(
       newPassword(editor, name),
       switchAction(editor, name, blocked ? "unblock" : "block"),
       switchAction(editor, name, admin ? "demote" : "promote"),
       deleteUser(editor, name),
     );
+  };
   /** @type {Column<Schemas["User"]>[]} */
   const columns = [
-    { title: "User", kind: "grow", cell: (it) => it.name },
+    { title: "User", kind: "grow", cell: shownName },
     { title: "Role", cell: role },
     {
       title: "State",
       cell: (it) => (it.blocked ? badge("blocked", "bad") : badge("active", "good")),
     },
-    { title: "Password", cell: (it) => (it.mechanisms.length > 0 ? "yes" : "no") },
-    { title: "Actions", cell: actions },
+    { title: "Password", kind: "wide", cell: (it) => (it.mechanisms.length > 0 ? "yes" : "no") },
+    { title: "Action", kind: "action", cell: actions },
   ];
   const words = {
     title: "Users",
