@@ -246,6 +246,21 @@ def test_keys_with_schemas_compacted_topics_and_dead_letters_are_covered(tmp_pat
         assert broker.cli("queue work mail jobs -e -- cat") == "next"
 
 
+def test_the_failed_records_of_apps_are_found_at_every_coordinator(tmp_path: Path) -> None:
+    apps = [f"app{number}" for number in range(6)]
+    with Highwater(tmp_path, 3) as cluster:
+        cluster.cli("topic create orders other bystander-plan bystander-dead -p 1")
+        cluster.cli("group seek bystander --to start --topics other")
+        companions = ["app0-late", "app0-retry.orders", *(f"{app}-dead" for app in apps)]
+        plans = [f"{app}-plan" for app in apps]
+        cluster.cli(f"topic create {' '.join(companions + plans)} -p 1")
+        for app in apps:
+            cluster.cli(f"group seek {app} --to start --topics orders")
+
+        erasure = cluster.cli_json(f"erase orders --key {KEY}")
+        assert erasure["topics"] == sorted([*companions, "orders"])
+
+
 def test_the_dead_letters_of_a_hidden_group_are_erased_or_the_erasure_is_refused(
     tmp_path: Path,
 ) -> None:
