@@ -294,7 +294,11 @@ test("a move is started, another is cancelled, and a broker's page says that it 
   assert.equal(await row("broker_id").count(), 1);
 
   await cluster.kill(3);
-  await cluster.ask("PUT /cluster/moves/moving/0", { body: { to: [3] } });
+  // The broker may have been the controller.
+  await until("a move that cannot end", async () => {
+    const { status } = await cluster.ask("PUT /cluster/moves/moving/0", { body: { to: [3] } });
+    return status === 200;
+  });
   await visit("cluster/brokers/3/moves");
   await press("Cancel the move");
   assert.match(await apply("Cancel the move"), /^Cancelled the move of moving\/0\./);
