@@ -239,7 +239,7 @@ test("a schema is added, tried and compared, and its markup stays text", async (
   await visit("schemas");
   await press("Add a schema");
   await dialog().getByLabel("Subject").fill(subject);
-  await dialog().locator("textarea").fill(schema());
+  await dialog().locator("[name=schema]").fill(schema());
   await press("Preview");
   await press("Add", dialog());
   await page.getByRole("heading", { name: subject }).waitFor();
@@ -250,7 +250,7 @@ test("a schema is added, tried and compared, and its markup stays text", async (
   await inspect(page, "trial");
   await press("Add a version");
   await dialog()
-    .locator("textarea")
+    .locator("[name=schema]")
     .fill(schema({ name: "a", type: "string", default: MARKUP }));
   await press("Preview");
   await press("Add", dialog());
