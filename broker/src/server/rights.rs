@@ -89,6 +89,9 @@ fn request(method: &str) -> Vec<u8> {
                 validate_only: true
             })
         }
+        "ListCompanionTopics" => message!(ListCompanionTopicsRequest {
+            topics: vec![topic]
+        }),
         "Search" => message!(SearchRequest {
             partition: partition()
         }),
