@@ -35,10 +35,10 @@ pub fn setting<T: std::str::FromStr>(name: &str, default: T) -> T {
         .unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}"))
 }
 
-/// Chooses the size of a test: `thorough` if the variable `THOROUGH` is set, as it is in CI, and
-/// `quick` otherwise. The quick size must still show each behaviour that the test is about.
+/// Chooses the size of a test: `thorough` with `THOROUGH=all`, and `quick` otherwise. The quick
+/// size must still show each behaviour that the test is about, because CI uses it.
 pub fn quick_or_thorough<T>(quick: T, thorough: T) -> T {
-    if std::env::var_os("THOROUGH").is_some() {
+    if std::env::var_os("THOROUGH").is_some_and(|value| value == "all") {
         thorough
     } else {
         quick

@@ -13,7 +13,7 @@ use highwater_tests::workload::router::Router;
 use highwater_tests::workload::{Load, Sizes, places};
 use tokio::runtime::Runtime;
 
-/// Rounds of the tests that repeat a fault, with `THOROUGH`.
+/// Rounds of the tests that repeat a fault, with `THOROUGH=all`.
 const THOROUGH_ROUNDS: u32 = 4;
 /// Brokers of the cluster, and replicas of each partition.
 pub(crate) const BROKERS: u32 = 3;

@@ -10,7 +10,7 @@ use highwater_tests::workload::router::Router;
 use highwater_tests::workload::{Load, Sizes, patiently, places};
 use tokio::runtime::Runtime;
 
-/// Rounds of the tests that repeat a fault, with `THOROUGH`.
+/// Rounds of the tests that repeat a fault, with `THOROUGH=all`.
 const THOROUGH_ROUNDS: u32 = 20;
 
 /// A broker's program of this build.
