@@ -132,8 +132,10 @@ test("an ACL is added, and removed without the same one for another host", async
   }
   await row("10.0.0.0/8").waitFor();
   for (const text of [MARKUP, "sales-*"]) {
-    await press("Remove", row(text).filter({ hasNotText: "10.0.0.0/8" }));
+    const removed = row(text).filter({ hasNotText: "10.0.0.0/8" });
+    await press("Remove", removed);
     assert.match(await apply("Remove"), /^Removed 1 ACL\./);
+    await removed.waitFor({ state: "detached" });
   }
   const left = await cluster.api("GET /rules?principal=bob");
   assert.deepEqual(
