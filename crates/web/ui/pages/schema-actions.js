@@ -44,7 +44,7 @@ export async function incompatibilities(subject, body) {
 }
 
 /** @param {string[]} messages From `incompatibilities`. */
-export function verdict(messages) {
+export function compatibilityNotice(messages) {
   if (messages.length === 0) return notice("good", "The schema is compatible.");
   const problems = messages.map((it) => h("p", null, prose(it)));
   return notice("warning", h("strong", null, "The schema is not compatible."), ...problems);
@@ -98,7 +98,10 @@ export function Register({ like }) {
         location.assign(href(["schemas", subject], { version: String(version) }));
         return `The schema is version ${version} of ${subject}.`;
       };
-      return { preview: verdict(messages), apply: messages.length === 0 ? apply : undefined };
+      return {
+        preview: compatibilityNotice(messages),
+        apply: messages.length === 0 ? apply : undefined,
+      };
     },
   });
 }

@@ -22,6 +22,7 @@ import { useState } from "../vendor/hooks.js";
 import { h } from "../vendor/preact.js";
 import { highlighted } from "./record.js";
 import {
+  compatibilityNotice,
   deleteSubject,
   deleteVersion,
   editor,
@@ -31,7 +32,6 @@ import {
   Register,
   setCompatibility,
   successor,
-  verdict,
 } from "./schema-actions.js";
 
 /** @typedef {Schemas["Schema"]} Version */
@@ -192,7 +192,7 @@ function Trial({ like }) {
   /** @param {Record<string, string>} entered */
   const check = ({ schema }) =>
     incompatibilities(like.subject, successor(like, schema))
-      .then(verdict, problem)
+      .then(compatibilityNotice, problem)
       .then(setOutcome);
   return card(
     "Check compatibility",
